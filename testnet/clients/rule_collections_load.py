@@ -22,7 +22,7 @@ from sigma.rule import SigmaRule
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 FIXTURES = REPOSITORY / "testnet/fixtures"
-MODULES = REPOSITORY / "crates/interop/src/files/yara/modules.txt"
+MODULES = REPOSITORY / "crates/interop/src/formats/files/yara/modules.txt"
 CORPUS = Path(os.environ.get("CRESSET_TEST_DATA", REPOSITORY.parent / "shared")) / "corpus"
 ACCOUNT = "scanner"
 VARIABLES = ["filename", "filepath", "extension", "filetype", "owner"]

@@ -9,72 +9,42 @@
 //! suspicious label holds its unit for review.
 //!
 //! This crate has no policy decisions, I/O or encryption. It never logs, because its input is untrusted and confidential.
+//!
+//! The source has three private parts, whose public items this file re-exports. Each imports only from those before it:
+//!
+//! | Part | Content |
+//! |---|---|
+//! | `values` | Values and labels, whatever the format |
+//! | `formats` | Each document format, text extraction, and conversion |
+//! | `file_intake` | Lists, spreadsheets, mail and reports that people bring |
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-pub mod alert;
-pub mod annotation;
-pub mod assets;
-pub mod attachment;
-pub mod background;
-pub mod benign;
-pub mod blocklist;
-mod builtin;
-mod classification;
-pub mod convert;
-mod correction;
-pub mod csaf;
-pub mod dates;
-mod error;
-pub mod extract;
-mod extraction_error;
-pub mod feature;
-pub mod feed;
-pub mod fields;
-pub mod files;
-pub mod fingerprint;
-mod format;
-pub mod headline;
-pub mod iep;
-mod import;
-mod incidental;
-pub mod indicator;
-pub mod intake;
-mod intake_error;
-pub mod intelmq;
-pub mod json;
-mod labelling;
-pub mod labels;
-mod list;
-pub mod matching;
-pub mod misp;
-pub mod observable;
-pub mod passage;
-mod public_tools;
-mod registry;
-pub mod sector;
-pub mod sightings;
-pub mod signs;
-pub mod spreadsheet;
-pub mod stix;
-mod timestamps;
-pub mod topic;
-mod vocabulary;
-mod warning;
-pub mod words;
+mod file_intake;
+mod formats;
+mod values;
 
-pub use builtin::{category, check, rebuild};
-pub use correction::{CorrectedDocument, Correction, CorrectionError};
-pub use format::{
+pub use file_intake::assets;
+pub use file_intake::import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOptions};
+pub use file_intake::list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
+pub use file_intake::list::{ListDate, UnreadLine, date_list, hold_list};
+pub use formats::builtin::{category, check, rebuild};
+pub use formats::correction::{CorrectedDocument, Correction, CorrectionError};
+pub use formats::format::{
     Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, short_name,
 };
-pub use import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOptions};
-pub use list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
-pub use list::{ListDate, UnreadLine, date_list, hold_list};
-pub use misp::warninglist;
-pub use registry::Formats;
-pub use timestamps::typed_time;
+pub use formats::misp::warninglist;
+pub use formats::registry::Formats;
+pub use formats::{
+    alert, annotation, attachment, benign, blocklist, convert, csaf, extract, feed, files, indicator, intake, intelmq,
+    labels, matching, misp, sightings, signs, stix,
+};
+pub use values::timestamps::typed_time;
+pub use values::{
+    background, dates, feature, fields, fingerprint, headline, iep, json, observable, passage, sector, spreadsheet,
+    topic, words,
+};
 
 pub use self::{
     CorrectedDocument as Corrected, CorrectionError as CorrectError, DocumentWithLayout as WithLayout,

@@ -107,7 +107,8 @@ fn a_wildcard_is_guarded_like_its_domain() {
 #[test]
 fn the_generated_data_is_read_to_its_end() {
     let mut text = String::new();
-    let mut data = flate2::read::GzDecoder::new(&include_bytes!("../../src/benign/data/misp-warninglists.txt.gz")[..]);
+    let mut data =
+        flate2::read::GzDecoder::new(&include_bytes!("../../src/formats/benign/data/misp-warninglists.txt.gz")[..]);
     std::io::Read::read_to_string(&mut data, &mut text).unwrap();
     let lines = Vec::from_iter(text.lines().filter(|line| !line.starts_with('[')));
     assert!(lines.len() > 50_000);
@@ -183,9 +184,9 @@ fn national_sites_are_guarded_with_their_logins_but_not_their_imitations() {
 #[test]
 fn every_listed_site_is_guarded() {
     let files = [
-        include_str!("../../src/benign/data/national.txt"),
-        include_str!("../../src/benign/data/wikidata-banks.txt"),
-        include_str!("../../src/benign/data/shared.txt"),
+        include_str!("../../src/formats/benign/data/national.txt"),
+        include_str!("../../src/formats/benign/data/wikidata-banks.txt"),
+        include_str!("../../src/formats/benign/data/shared.txt"),
     ];
     let guard = Guard::default();
     for line in files.into_iter().flat_map(str::lines) {

@@ -27,7 +27,7 @@ const HOMONYMS: [(&str, &[&str]); 4] = [
 
 /// The keys of MISP's event format: the string literals in the parser's table of fields and in the table of roles.
 fn misp_keys() -> Vec<String> {
-    let parser = text("crates/interop/src/misp/schema.rs");
+    let parser = text("crates/interop/src/formats/misp/schema.rs");
     // Skip `Model::name`, whose strings are for messages and are not keys.
     let (lists, rest) = parser.split_once("/// The name in warnings.").unwrap();
     let (_, fields) = rest.split_once("/// What a key holds in this model").unwrap();

@@ -1,0 +1,258 @@
+//! The networks, domains and products of an organisation, and matching of victims against them.
+
+mod domain;
+mod file;
+mod network;
+mod product;
+mod victims;
+
+use std::cmp::Ordering;
+use std::fmt::{self, Display, Formatter};
+
+use ipnet::IpNet;
+use sha2::{Digest, Sha256};
+use thiserror::Error;
+
+use crate::values::observable::Observable;
+use crate::values::spreadsheet::{heading_key, list_items};
+use crate::values::vocabulary::vocabulary;
+
+pub use file::{ASSET_FILE_BYTES_MAX, read_file};
+pub use network::AddressRange;
+pub use product::{Product, ProductNotation};
+pub use victims::{UnitVisibility, VictimUnits};
+
+pub use self::{ProductNotation as Notation, UnitVisibility as Exposure}; // former names
+
+const ENTRY_BYTES_MAX: usize = 512;
+/// Maximum characters of an entry quoted in an error.
+const QUOTED_CHARS_MAX: usize = 80;
+
+vocabulary! {
+    /// The kind of an asset.
+    AssetKind {
+        /// Addresses, networks, ranges and autonomous systems.
+        Network = "network",
+        /// Domains.
+        Domain = "domain",
+        /// Products.
+        Product = "product",
+    }
+}
+
+/// One asset. It displays in its canonical form.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Asset {
+    /// Consecutive addresses.
+    Network(AddressRange),
+    /// The number of an autonomous system.
+    AutonomousSystem(u32),
+    /// A domain with its subdomains, in A-labels.
+    Domain(String),
+    /// A product, in a form that [`Product::read`] accepts.
+    Product(String),
+}
+
+/// A set of assets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assets {
+    /// Ascending and distinct.
+    entries: Vec<Asset>,
+    /// Its networks as sorted, merged [numeric ranges](AddressRange::numbers).
+    covered: Vec<(u128, u128)>,
+}
+
+/// Why a text is not an asset.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("`{entry}` {reason}")]
+pub struct AssetError {
+    entry: String,
+    reason: String,
+}
+
+impl AssetError {
+    fn new(entry: &str, reason: impl Into<String>) -> Self {
+        let entry: String = entry.chars().take(QUOTED_CHARS_MAX).collect();
+        Self { entry: entry.escape_debug().to_string(), reason: reason.into() }
+    }
+}
+
+impl AssetKind {
+    /// The kind that the heading of a column names.
+    pub fn of_heading(heading: &str) -> Option<Self> {
+        let key = heading_key(heading);
+        match key.strip_suffix('s').unwrap_or(&key) {
+            "network" | "cidr" | "iprange" | "ip" | "ipv4" | "ipv6" | "asn" => Some(Self::Network),
+            "domain" => Some(Self::Domain),
+            "product" | "cpe" | "purl" => Some(Self::Product),
+            _ => None,
+        }
+    }
+}
+
+impl Asset {
+    /// Reads one entry as people write it.
+    ///
+    /// # Errors
+    /// Fails if the text is invalid, or names something shared, such as a private network or a public suffix.
+    pub fn read(kind: AssetKind, text: &str) -> Result<Self, AssetError> {
+        let text = text.trim();
+        let asset = match kind {
+            _ if text.len() > ENTRY_BYTES_MAX => Err(format!("has more than {ENTRY_BYTES_MAX} bytes")),
+            AssetKind::Network => match Observable::read(text) {
+                Observable::AutonomousSystem(number) => network::public_system(number).map(Self::AutonomousSystem),
+                _ => AddressRange::read(text).and_then(AddressRange::registrable).map(Self::Network),
+            },
+            AssetKind::Domain => domain::read(text).map(Self::Domain),
+            AssetKind::Product => product::canonical(text).map(Self::Product),
+        };
+        asset.map_err(|reason| AssetError::new(text, reason))
+    }
+
+    /// Reads a cell with any number of entries.
+    ///
+    /// # Errors
+    /// Fails at the first entry that [`Self::read`] rejects.
+    pub fn read_list(kind: AssetKind, cell: &str) -> Result<Vec<Self>, AssetError> {
+        let mut assets = Vec::new();
+        let cell = if kind == AssetKind::Product { product::join_legal_forms(cell) } else { cell.to_owned() };
+        let items = list_items(&cell).flat_map(|item| item.split(move |c| c == ',' && kind != AssetKind::Product));
+
+        for item in items.map(str::trim).filter(|item| !item.is_empty()) {
+            // Spaces separate entries, unless they are part of a range or of a product's name.
+            let is_single_entry = match kind {
+                AssetKind::Network => {
+                    AddressRange::read(item).is_ok() || !item.split_whitespace().all(network::is_like)
+                }
+                AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
+                AssetKind::Product => ProductNotation::of(item) == ProductNotation::Name,
+            };
+
+            let entries: Vec<&str> = if is_single_entry { vec![item] } else { item.split_whitespace().collect() };
+            for entry in entries {
+                assets.push(Self::read(kind, entry)?);
+            }
+        }
+        Ok(assets)
+    }
+
+    /// Parses the output of [`Display`] without validation, so that a newer public suffix list cannot reject a stored domain.
+    pub fn from_canonical(kind: AssetKind, text: String) -> Option<Self> {
+        match (kind, text.strip_prefix("AS")) {
+            (AssetKind::Network, Some(number)) => number.parse().ok().map(Self::AutonomousSystem),
+            (AssetKind::Network, None) => AddressRange::read(&text).ok().map(Self::Network),
+            (AssetKind::Domain, _) => Some(Self::Domain(text)),
+            (AssetKind::Product, _) => Some(Self::Product(text)),
+        }
+    }
+
+    /// The kind of this asset.
+    pub const fn kind(&self) -> AssetKind {
+        match self {
+            Self::Network(_) | Self::AutonomousSystem(_) => AssetKind::Network,
+            Self::Domain(_) => AssetKind::Domain,
+            Self::Product(_) => AssetKind::Product,
+        }
+    }
+}
+
+impl Display for Asset {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Network(range) => range.fmt(f),
+            Self::AutonomousSystem(number) => write!(f, "AS{number}"),
+            Self::Domain(text) | Self::Product(text) => f.write_str(text),
+        }
+    }
+}
+
+impl FromIterator<Asset> for Assets {
+    fn from_iter<T: IntoIterator<Item = Asset>>(assets: T) -> Self {
+        let mut entries = Vec::from_iter(assets);
+        entries.sort_unstable();
+        entries.dedup();
+        entries.shrink_to_fit();
+
+        // Merge networks that overlap or adjoin, so that one binary search tells whether a range is covered.
+        let numbers = |asset: &Asset| if let Asset::Network(range) = asset { Some(range.numbers()) } else { None };
+        let mut covered: Vec<(u128, u128)> = entries.iter().filter_map(numbers).collect();
+        covered.sort_unstable();
+        covered.dedup_by(|later, earlier| {
+            let touches = later.0 <= earlier.1.saturating_add(1);
+            if touches {
+                earlier.1 = earlier.1.max(later.1);
+            }
+            touches
+        });
+
+        Self { entries, covered }
+    }
+}
+
+impl Assets {
+    /// Networks, autonomous systems, domains and products, each in ascending order.
+    pub fn entries(&self) -> &[Asset] {
+        &self.entries
+    }
+
+    /// Whether the set is empty.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Whether it has exactly this entry.
+    pub fn has(&self, asset: &Asset) -> bool {
+        self.entries.binary_search(asset).is_ok()
+    }
+
+    /// Its domains, in A-labels.
+    pub fn domains(&self) -> impl Iterator<Item = &str> {
+        self.entries.iter().filter_map(|asset| if let Asset::Domain(name) = asset { Some(name.as_str()) } else { None })
+    }
+
+    /// Its products.
+    pub fn products(&self) -> impl Iterator<Item = Product> {
+        self.entries
+            .iter()
+            .filter_map(|asset| if let Asset::Product(text) = asset { Product::read(text) } else { None })
+    }
+
+    /// Whether the assets cover a value: a whole network, a domain or subdomain, the host of a URL, or the domain of a mailbox.
+    pub fn covers(&self, value: &Observable) -> bool {
+        match value {
+            Observable::Address(address) => self.covers_network(IpNet::from(*address)),
+            Observable::Network(network) => self.covers_network(*network),
+            Observable::AutonomousSystem(number) => self.has(&Asset::AutonomousSystem(*number)),
+            Observable::Domain(name) => {
+                let name = name.as_str();
+                let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
+                std::iter::once(name).chain(parents).any(|domain| self.has_domain(domain))
+            }
+            Observable::Service(..) | Observable::Url(_) | Observable::Mailbox(_) => {
+                value.parts().iter().any(|part| self.covers(part))
+            }
+            _ => false,
+        }
+    }
+
+    /// A digest of all entries, for use as a cache key.
+    pub fn digest(&self) -> [u8; 32] {
+        let add = |sum: Sha256, asset: &Asset| sum.chain_update(format!("{} {asset}\n", asset.kind().name()));
+        self.entries.iter().fold(Sha256::new(), add).finalize().into()
+    }
+
+    fn covers_network(&self, network: IpNet) -> bool {
+        let (first, last) = AddressRange::from(network).numbers();
+        let before = self.covered.partition_point(|(start, _)| *start <= first).checked_sub(1);
+        before.and_then(|at| self.covered.get(at)).is_some_and(|(_, end)| last <= *end)
+    }
+
+    fn has_domain(&self, name: &str) -> bool {
+        let compare = |asset: &Asset| match asset {
+            Asset::Network(_) | Asset::AutonomousSystem(_) => Ordering::Less,
+            Asset::Domain(domain) => domain.as_str().cmp(name),
+            Asset::Product(_) => Ordering::Greater,
+        };
+        self.entries.binary_search_by(compare).is_ok()
+    }
+}

@@ -1,0 +1,246 @@
+//! Selects the victim units that match an organisation's assets.
+//!
+//! A unit with its own address, domain or autonomous system is matched by those identifiers. Any other unit, such as a victim's
+//! name, inherits the result of the innermost enclosing element (MISP object, STIX object, IntelMQ event) that has identifiers. If
+//! there is none, the unit is hidden.
+
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+use cresset_protocol::object::view::VerifiedView;
+
+use super::{AddressRange, Assets, domain};
+use crate::formats::intelmq::{self, INTELMQ_MEDIA_TYPE};
+use crate::values::fields::{text, texts};
+use crate::values::labelling::Label;
+use crate::values::observable::{Observable, in_text, of_unit_in};
+
+/// Estimated memory of an identifier, with its text.
+const IDENTIFIER_BYTES: usize = 80;
+
+/// The UUID of an element; `None` for the object as a whole.
+type ElementUuid = Option<[u8; 16]>;
+
+/// How much of a unit an organisation sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnitVisibility {
+    /// Nothing.
+    Hidden,
+    /// Only non-identifying fields, because the unit also contains other organisations' victims.
+    Structure,
+    /// Everything except texts that mention a hidden victim.
+    Whole,
+}
+
+/// The units of a view that are about victims, bystanders or unknown persons. It is the same for all organisations.
+#[derive(Debug)]
+pub struct VictimUnits {
+    /// The victim units, in the order in which the view lists them.
+    entries: Vec<VictimUnit>,
+    /// How many elements have identifiers.
+    elements: usize,
+}
+
+#[derive(Debug)]
+struct VictimUnit {
+    number: usize,
+    identifiers: Vec<Observable>,
+    /// All enclosing elements if the unit has identifiers; otherwise the element whose result it inherits, if any.
+    elements: Vec<usize>,
+    /// How much of the unit is shown if its element also lists victims of other organisations.
+    if_mixed: UnitVisibility,
+}
+
+/// Whose victims an element lists, as seen by one organisation.
+#[derive(Clone, Copy, Default)]
+struct ElementVictims {
+    has_own: bool,
+    has_foreign: bool,
+}
+
+impl VictimUnits {
+    /// Collects the victim units. Only fields accepted by `is_shown` are read, so that hidden data cannot affect the result.
+    pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
+        let is_protected = |unit: &Unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker);
+        let container = view.units().of_kind(UnitKind::Container).next();
+        let is_all_protected = container.as_deref().is_some_and(is_protected);
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        // Events in a victim notification are not marked with the victim role, which would block delivery to the victims' country.
+        let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
+
+        let mut element_numbers = HashMap::<ElementUuid, usize>::new();
+        let mut candidates = Vec::new();
+        for (number, unit) in view.units().iter().enumerate() {
+            let unit: &Unit = &unit;
+            let is_victim = is_all_protected || is_protected(unit) || (is_notification && intelmq::is_of_event(unit));
+            if !is_victim {
+                continue;
+            }
+
+            // Copy the unit only if it has fields to hide.
+            let mut visible = Cow::Borrowed(unit);
+            if !unit.attributes.iter().all(|field| is_shown(number, unit, field)) {
+                visible.to_mut().attributes.retain(|field| is_shown(number, unit, field));
+            }
+            let Some(first_field) = visible.attributes.first() else { continue };
+
+            // List the enclosing elements, outermost first. `None` stands for the whole object.
+            let mut enclosing = if is_all_protected { vec![None] } else { Vec::new() };
+            enclosing.extend(uuids_in_path(first_field).map(Some));
+            // A proposal or quotation may concern another victim than its enclosing element does.
+            if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
+                enclosing.clear();
+            }
+
+            // A unit with identifiers counts towards every enclosing element, and inherits from none.
+            let identifiers = collect_public_identifiers(schema, &visible, is_batch);
+            let mut elements = Vec::new();
+            if !identifiers.is_empty() {
+                for element in std::mem::take(&mut enclosing) {
+                    let next_number = element_numbers.len();
+                    elements.push(*element_numbers.entry(element).or_insert(next_number));
+                }
+            }
+
+            let if_mixed = visibility_in_mixed_element(schema, &visible);
+            candidates.push((VictimUnit { number, identifiers, elements, if_mixed }, enclosing));
+        }
+
+        // Only now is it known which elements have identifiers. Each other unit inherits from the innermost of them.
+        let mut entries = Vec::with_capacity(candidates.len());
+        for (mut entry, enclosing) in candidates {
+            let innermost = enclosing.iter().rev().find_map(|element| element_numbers.get(element).copied());
+            entry.elements.extend(innermost);
+            entries.push(entry);
+        }
+        Self { entries, elements: element_numbers.len() }
+    }
+
+    /// Each unit's index in the view, ascending, with the identifiers that are matched against assets.
+    pub fn units(&self) -> impl Iterator<Item = (usize, &[Observable])> {
+        self.entries.iter().map(|entry| (entry.number, entry.identifiers.as_slice()))
+    }
+
+    /// Approximate memory use.
+    pub fn bytes(&self) -> usize {
+        let of_entry = |entry: &VictimUnit| entry.identifiers.len() * IDENTIFIER_BYTES + size_of_val(&*entry.elements);
+        size_of_val(&*self.entries) + self.entries.iter().map(of_entry).sum::<usize>()
+    }
+
+    /// How much an organisation sees of each of the [units](Self::units).
+    pub fn select(&self, assets: &Assets) -> Vec<UnitVisibility> {
+        let is_covered = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
+        let own_units: Vec<bool> = self.entries.iter().map(is_covered).collect();
+
+        // Find out whose victims each element lists. Only units with identifiers can tell.
+        let mut element_victims = vec![ElementVictims::default(); self.elements];
+        for (entry, &is_own) in self.entries.iter().zip(&own_units) {
+            if entry.identifiers.is_empty() {
+                continue;
+            }
+            for &element in &entry.elements {
+                if let Some(victims) = element_victims.get_mut(element) {
+                    victims.has_own |= is_own;
+                    victims.has_foreign |= !is_own;
+                }
+            }
+        }
+
+        let mut visibilities = Vec::with_capacity(self.entries.len());
+        for (entry, is_own) in self.entries.iter().zip(own_units) {
+            let visibility = if is_own {
+                UnitVisibility::Whole
+            } else if entry.identifiers.is_empty() {
+                // A unit without identifiers, such as a victim's name, follows its element.
+                entry.inherit_visibility(&element_victims)
+            } else {
+                UnitVisibility::Hidden
+            };
+            visibilities.push(visibility);
+        }
+        visibilities
+    }
+
+    /// Returns a predicate that says which fields to keep, given the result of [`Self::select`].
+    pub fn filter<'a>(
+        &'a self,
+        schema: &'a dyn Schema,
+        exposures: &'a [UnitVisibility],
+    ) -> impl Fn(usize, &Unit, &Attribute) -> bool {
+        let mut hidden_hosts = HashSet::new();
+        for (entry, visibility) in self.entries.iter().zip(exposures) {
+            if *visibility == UnitVisibility::Hidden {
+                let is_host = |value: &&Observable| matches!(value, Observable::Address(_) | Observable::Domain(_));
+                hidden_hosts.extend(entry.identifiers.iter().filter(is_host));
+            }
+        }
+
+        move |number: usize, unit: &Unit, field: &Attribute| {
+            // A unit that is not about a victim is kept whole.
+            let Ok(index) = self.entries.binary_search_by_key(&number, |entry| entry.number) else { return true };
+            let Some(entry) = self.entries.get(index) else { return false };
+
+            match exposures.get(index) {
+                Some(UnitVisibility::Whole) => {
+                    // A text about the organisation's own victim may also name the victim of another.
+                    let is_text =
+                        schema.roles(unit, field).has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE);
+                    !(is_text && entry.mentions_other_victim(field, &hidden_hosts))
+                }
+                Some(UnitVisibility::Structure) => {
+                    schema.roles(unit, field).has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY)
+                }
+                Some(UnitVisibility::Hidden) | None => false,
+            }
+        }
+    }
+}
+
+impl VictimUnit {
+    /// Whether a field's text names a hidden host that is not one of this unit's own identifiers.
+    fn mentions_other_victim(&self, field: &Attribute, hidden_hosts: &HashSet<&Observable>) -> bool {
+        let Some(text) = text(field) else { return false };
+        in_text(&text).any(|value| hidden_hosts.contains(&value) && !self.identifiers.contains(&value))
+    }
+
+    /// The visibility of a unit without identifiers, which depends on the victims of its element.
+    fn inherit_visibility(&self, element_victims: &[ElementVictims]) -> UnitVisibility {
+        match self.elements.first().and_then(|element| element_victims.get(*element)) {
+            Some(ElementVictims { has_own: true, has_foreign: false }) => UnitVisibility::Whole,
+            Some(ElementVictims { has_own: true, has_foreign: true }) => self.if_mixed,
+            _ => UnitVisibility::Hidden,
+        }
+    }
+}
+
+fn uuids_in_path(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
+    field.path.iter().filter_map(|step| if let PathStep::Uuid(id) = step { Some(*id) } else { None })
+}
+
+/// The unit's public identifiers. Private addresses and internal names are skipped, because they identify no owner.
+fn collect_public_identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
+    let mut values = of_unit_in(schema, unit);
+    if is_batch {
+        values.extend(intelmq::endpoint(unit));
+    }
+    let has_holder = |value: &Observable| match value {
+        Observable::Domain(name) => domain::is_public(name),
+        Observable::AutonomousSystem(_) => true,
+        other => other.network().is_some_and(|network| AddressRange::from(network).is_public()),
+    };
+    values.into_iter().filter(has_holder).collect()
+}
+
+/// How much of a unit is shown if its element has victims of several organisations: only structure and handling labels.
+fn visibility_in_mixed_element(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
+    let is_handling =
+        |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);
+    match unit.kind {
+        UnitKind::Container | UnitKind::Object => UnitVisibility::Structure,
+        UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| is_handling(&tag)) => UnitVisibility::Whole,
+        _ => UnitVisibility::Hidden,
+    }
+}

@@ -1,0 +1,440 @@
+//! Converts a user's file of any kind into a document of a registered format.
+
+use crate::file_intake::list::{self, ColumnChoice, ImportedList, ListFileKind, ListLayout};
+use crate::formats::extract::{self, CodePage, LegacyText};
+use crate::formats::feed::FeedOptions;
+use crate::formats::files::{FILE_BYTES_MAX, FileKind, intended_kind};
+use crate::formats::format::Format;
+use crate::formats::intake::{FileSample, IntakeError, decode, is_markup};
+use crate::formats::misp::{self, MispFormat};
+use crate::formats::registry::Formats;
+
+/// The `--format` name for indicator lists, which are converted to MISP events.
+const LIST: &str = "list";
+const TITLE_CHARS_MAX: usize = 1_000;
+const AS_FILE: &str =
+    "`--format file` scans it for labels and shares it unchanged; add `--not-inspected` if it cannot be scanned";
+const AS_CSV: &str = "save the indicators as .docx, .xlsx, .ods or CSV and publish that; `--format file` shares it unchanged as a signed file";
+const NO_LIST: &str = "it is text, but neither rules nor a list of indicators";
+/// Magic bytes of unsupported file types, with descriptions for error messages.
+const SIGNATURES: [(&[u8], &str); 10] = [
+    (b"\x7fELF", "a program"),
+    (b"MZ\x90", "a program"),
+    (b"\x89PNG", "an image"),
+    (b"\xff\xd8\xff", "an image"),
+    (b"\xd4\xc3\xb2\xa1", "a packet capture"),
+    (b"\x0a\x0d\x0d\x0a", "a packet capture"),
+    (b"{\\rtf", "an RTF document"),
+    (b"#!/", "a script"),
+    (b"-----BEGIN ", "a key, a certificate or a signed message"),
+    (b"alert ", "a Suricata or Snort rule file"),
+];
+
+/// The publisher's options for importing a file.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileImportOptions<'a> {
+    /// The name or media type of its format. Without one it is recognised by its content.
+    pub format: Option<&'a str>,
+    /// The title of a list, a rule file or a signed file.
+    pub title: Option<&'a str>,
+    /// The file name, which is the default title.
+    pub file_name: Option<&'a str>,
+}
+
+/// The publisher's options for importing an indicator list.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ListOptions {
+    /// Overrides for the meaning of columns.
+    pub columns: Vec<ColumnChoice>,
+    /// The code page of text that is not Unicode. Without one it is detected.
+    pub encoding: Option<CodePage>,
+    /// Imports the list as an edition of this feed.
+    pub feed: Option<FeedOptions>,
+}
+
+impl ListOptions {
+    /// Parses the values of `--column` and `--encoding`.
+    ///
+    /// # Errors
+    /// An invalid column, or an unknown code page.
+    pub fn parse<'t>(columns: impl Iterator<Item = &'t str>, encoding: Option<&str>) -> Result<Self, IntakeError> {
+        Ok(Self {
+            columns: columns.map(str::parse).collect::<Result<_, _>>()?,
+            encoding: encoding.map(str::parse).transpose()?,
+            feed: None,
+        })
+    }
+}
+
+/// The document produced by importing a file.
+pub struct ImportedDocument<'f> {
+    /// The format of the document.
+    pub format: &'f (dyn Format + Send + Sync),
+    /// What the file was read as: the name of that format, or `list`.
+    pub name: &'static str,
+    /// The input for [`Format::normalise`].
+    pub document: Vec<u8>,
+    /// Notes for the publisher on what the import left out.
+    pub notes: Vec<String>,
+    /// The full text of a list or signed file. Text outside all units can also carry a classification mark.
+    pub list_text: Option<String>,
+}
+
+/// An imported document and, for a list, a report on how each column and line was read.
+pub type DocumentWithLayout<'f> = (ImportedDocument<'f>, Option<ListLayout>);
+
+/// A file whose format has been decided.
+enum DetectedFile<'f> {
+    /// A list, or a signed file that was already wrapped. Nothing is left to do.
+    Imported(DocumentWithLayout<'f>),
+    /// A file that its format has yet to wrap.
+    Unwrapped(&'f (dyn Format + Send + Sync), Vec<u8>),
+}
+
+impl<'f> ImportedDocument<'f> {
+    fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
+        Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
+    }
+
+    /// The media type to state in a publish request; `None` for MISP.
+    pub fn stated_media_type(&self) -> Option<&'static str> {
+        Some(self.format.media_type()).filter(|media_type| *media_type != MispFormat.media_type())
+    }
+}
+
+impl Formats {
+    /// Decodes a file, finds its format, and wraps or converts it if that format needs it. The document is not checked yet.
+    ///
+    /// # Errors
+    /// Fails if the format is unknown or cannot be detected, or if a title is given for a document that has its own.
+    pub fn import(
+        &self,
+        file: Vec<u8>,
+        about: FileImportOptions<'_>,
+        bytes_max: usize,
+    ) -> Result<ImportedDocument<'_>, IntakeError> {
+        self.import_with_columns(file, about, &[], bytes_max).map(|(imported, _)| imported)
+    }
+
+    /// Like [`Formats::import`], with overrides for the columns of a list.
+    ///
+    /// # Errors
+    /// As [`Formats::import`]. Also fails if an overridden column does not exist or names victims.
+    pub fn import_with_columns(
+        &self,
+        file: Vec<u8>,
+        about: FileImportOptions<'_>,
+        columns: &[ColumnChoice],
+        bytes_max: usize,
+    ) -> Result<DocumentWithLayout<'_>, IntakeError> {
+        self.import_with_options(
+            file,
+            about,
+            &ListOptions { columns: columns.to_vec(), ..ListOptions::default() },
+            bytes_max,
+        )
+    }
+
+    /// Like [`Formats::import`], with options for a list.
+    ///
+    /// # Errors
+    /// As [`Formats::import_with_columns`]. Also fails if an encoding is given for a file that is not a list.
+    pub fn import_with_options(
+        &self,
+        file: Vec<u8>,
+        about: FileImportOptions<'_>,
+        list: &ListOptions,
+        bytes_max: usize,
+    ) -> Result<DocumentWithLayout<'_>, IntakeError> {
+        let columns = list.columns.as_slice();
+        let feed = list.feed.as_ref();
+        let title = about.title.or(feed.map(|feed| feed.name.as_str())).or(about.file_name).unwrap_or("Untitled");
+        if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
+            let cause = format!("the title must have 1 to {TITLE_CHARS_MAX} characters");
+            return Err(IntakeError::new(cause, "change `--title`"));
+        }
+        if file.is_empty() {
+            return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
+        }
+
+        let file_name = about.file_name.unwrap_or_default();
+        let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
+        let detected = match about.format {
+            Some(name) => self.decode_as_format(name, file, options, bytes_max)?,
+            None => self.detect_format(file, options, bytes_max)?,
+        };
+
+        match detected {
+            DetectedFile::Imported(imported) => Ok(imported),
+            DetectedFile::Unwrapped(format, text) => {
+                refuse_list_options(format, list)?;
+                refuse_ambiguous_rule_encoding(format, &text)?;
+                Ok((wrap_document(format, text, title, about)?, None))
+            }
+        }
+    }
+
+    /// Decodes a file whose format the publisher has named.
+    fn decode_as_format(
+        &self,
+        name: &str,
+        file: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+        bytes_max: usize,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        if name.eq_ignore_ascii_case(LIST) {
+            let content = if list::is_container(&file) { file } else { decode(file, bytes_max)? };
+            return of_list(list::read(&content, options)?).map(DetectedFile::Imported);
+        }
+        if options.feed.is_some() {
+            return Err(IntakeError::new("a feed must be a list", "leave out `--format`"));
+        }
+
+        // A signed file is shared byte for byte, so it is not decoded.
+        let format = self.named(name).ok_or_else(|| self.unknown(name))?;
+        let is_signed_file = format.media_type() == FileKind::File.media_type();
+        let content = if is_signed_file { file } else { decode(file, bytes_max)? };
+        Ok(DetectedFile::Unwrapped(format, content))
+    }
+
+    /// Decodes a file, and recognises its format by its content.
+    fn detect_format(
+        &self,
+        file: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+        bytes_max: usize,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        // Archives, office documents, PDF and mail are read as lists, also when they come out of gzip.
+        if list::is_container(&file) {
+            return as_list(&file, options, true).map(DetectedFile::Imported);
+        }
+        refuse_known_binaries(&file)?;
+        let text = decode(file, bytes_max)?;
+        if list::is_container(&text) {
+            return as_list(&text, options, true).map(DetectedFile::Imported);
+        }
+
+        self.refuse_prefixed_json(&text)?;
+        if options.feed.is_some() {
+            self.refuse_document_as_feed(&text)?;
+        }
+
+        // A vendor's README can quote rules beside its indicators, so Markdown is never taken for a rule file.
+        if let Some(format) = self.recognise(&text)
+            && !is_markdown(&text)
+        {
+            if format.media_type() == FileKind::File.media_type() {
+                return Ok(DetectedFile::Imported((ImportedDocument::of(format, text), None)));
+            }
+            return Ok(DetectedFile::Unwrapped(format, text));
+        }
+
+        if list::has_records(&text) {
+            of_list(list::read(&text, options)?).map(DetectedFile::Imported)
+        } else if is_markup(&text) {
+            Ok(DetectedFile::Unwrapped(&MispFormat, self.as_misp(text)?))
+        } else {
+            self.detect_list_or_rules(text, options)
+        }
+    }
+
+    fn refuse_document_as_feed(&self, text: &[u8]) -> Result<(), IntakeError> {
+        // A document of any format can carry the fields of a record too.
+        if self.recognise(text).is_some() || (is_markup(text) && !list::has_records(text)) {
+            let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
+            return Err(IntakeError::new(cause, "check that the download is not an error page"));
+        }
+        Ok(())
+    }
+
+    /// Reads unrecognised text as a list. A damaged rule file goes to its format instead, which reports its error.
+    fn detect_list_or_rules(
+        &self,
+        text: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        let rule_kind = match intended_kind(&text, Some(options.file_name)) {
+            Some(kind) if options.feed.is_none() && !is_markdown(&text) => Some(kind),
+            _ => None,
+        };
+
+        // The hashes in a damaged rule file must not make it pass as a report.
+        let may_be_report = rule_kind.is_none();
+        match as_list(&text, options, may_be_report) {
+            Ok(imported) => Ok(DetectedFile::Imported(imported)),
+            Err(error) => {
+                let format = rule_kind.and_then(|kind| self.named(kind.name())).ok_or(error)?;
+                Ok(DetectedFile::Unwrapped(format, text))
+            }
+        }
+    }
+
+    fn import_names(&self) -> Vec<&'static str> {
+        self.names().filter(|name| !["sightings", "attachment"].contains(name)).chain([LIST]).collect()
+    }
+
+    fn unknown(&self, name: &str) -> IntakeError {
+        let cause =
+            format!("unknown format `{}`: expected one of {}", name.escape_debug(), self.import_names().join(", "));
+        IntakeError::new(cause, "leave out `--format`, and the file is recognised by its content")
+    }
+
+    /// Rejects a JSON document behind a comment or in a code fence, which would lose its markings if read as a list.
+    fn refuse_prefixed_json(&self, text: &[u8]) -> Result<(), IntakeError> {
+        const LINES_MAX: usize = 10;
+        let lines = text.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
+        let before = lines.take_while(|line| !matches!(line.trim_ascii_start().first(), Some(b'{' | b'[')));
+        let (prefix, rest) = text.split_at(before.map(<[u8]>::len).sum());
+        let is_prefixed = !prefix.trim_ascii().is_empty() && FileSample::of(rest).object().is_some();
+        if !is_prefixed {
+            return Ok(());
+        }
+
+        let name = match self.recognise(rest) {
+            Some(format) => format.name(),
+            None if list::has_records(rest) => "n6",
+            None => return Ok(()),
+        };
+        let cause = format!("unexpected text before a JSON document of the format `{name}`");
+        Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
+    }
+
+    /// Tries unrecognised JSON or XML as MISP, and reports MISP's error unless the input is clearly another format.
+    fn as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+        match misp::intake::check(&text) {
+            Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {
+                let names =
+                    self.names().filter(|name| !["sightings", "attachment", "sigma", "yara", "file"].contains(name));
+                let cause = format!("it is JSON, but of none of the formats {}", names.collect::<Vec<_>>().join(", "));
+                let hint =
+                    "`--format NAME` shows why it is invalid in that format; `--format file` shares it unchanged";
+                Err(IntakeError::new(cause, hint))
+            }
+            Err(error) if text.trim_ascii_start().starts_with(b"<") => {
+                let hint =
+                    "export it as JSON (MISP, STIX 2 or CSAF); `--format file` shares it unchanged as a signed file";
+                Err(IntakeError::new(error.cause, hint))
+            }
+            checked => checked.map(|_| text),
+        }
+    }
+}
+
+fn refuse_list_options(format: &dyn Format, list: &ListOptions) -> Result<(), IntakeError> {
+    if !list.columns.is_empty() {
+        let cause = format!("a document of the format `{}` has no columns", format.name());
+        return Err(IntakeError::new(cause, "leave out `--column`"));
+    }
+    if list.encoding.is_some() {
+        let cause = format!("`--encoding` is for lists, not for the format `{}`", format.name());
+        return Err(IntakeError::new(cause, "leave out `--encoding`"));
+    }
+    Ok(())
+}
+
+/// Rules that are not UTF-8 are read as Windows-1252. Refuses them if another code page would reveal a restriction.
+fn refuse_ambiguous_rule_encoding(format: &dyn Format, text: &[u8]) -> Result<(), IntakeError> {
+    if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
+        && let Some(legacy) = LegacyText::of(text)
+        && let Some(sign) = list::sign_in_other_code_page(&legacy, CodePage::western())
+    {
+        return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
+    }
+    Ok(())
+}
+
+fn wrap_document<'f>(
+    format: &'f (dyn Format + Send + Sync),
+    text: Vec<u8>,
+    title: &str,
+    about: FileImportOptions<'_>,
+) -> Result<ImportedDocument<'f>, IntakeError> {
+    let is_signed_file = format.media_type() == FileKind::File.media_type() && text.len() <= FILE_BYTES_MAX;
+    let list_text = if is_signed_file { Some(extract::read(&text).text()) } else { None };
+
+    let (document, is_wrapped) = format.wrap(text, title)?;
+    if !is_wrapped && about.title.is_some() {
+        let cause = format!("a document of the format `{}` has its own title", format.name());
+        return Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"));
+    }
+    Ok(ImportedDocument { list_text, ..ImportedDocument::of(format, document) })
+}
+
+/// Imports a file as a list of indicators.
+///
+/// Text counts as a list if at least half of its lines are indicators, or if it is evidently a report that has
+/// some.
+fn as_list(
+    text: &[u8],
+    options: list::ListReadOptions<'_>,
+    may_be_report: bool,
+) -> Result<DocumentWithLayout<'static>, IntakeError> {
+    refuse_known_binaries(text)?;
+    if text.contains(&0) && !list::is_container(text) {
+        return Err(IntakeError::new("it is binary data", AS_FILE));
+    }
+
+    let list = list::read(text, options)?;
+    let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
+    let found = list.understood;
+    let is_prose = match options.feed {
+        // Nobody reads each edition, and an error message often quotes the client's address.
+        Some(_) => (1..=list.other_lines).contains(&found),
+        None => (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value),
+    };
+
+    if may_be_prose && is_prose {
+        let all = list.understood + list.other_lines;
+        let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
+        return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
+    }
+
+    of_list(list)
+}
+
+fn of_list(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {
+    if list.understood == 0 {
+        let hint =
+            "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
+        let cause = match list.kind {
+            ListFileKind::Workbook => "it is a spreadsheet without indicators",
+            ListFileKind::Mail => "it is a mail without a list of indicators",
+            ListFileKind::Pdf => "it is a PDF document without a list of indicators",
+            ListFileKind::Text | ListFileKind::Records => NO_LIST,
+        };
+        return Err(IntakeError::new(cause, hint));
+    }
+
+    let ImportedList { event, notes, layout, text, .. } = list;
+    let imported = ImportedDocument { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) };
+    Ok((imported, Some(layout)))
+}
+
+/// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.
+fn is_markdown(text: &[u8]) -> bool {
+    let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
+    let has_heading =
+        [&b"# "[..], b"## ", b"= ", b":toc:"].iter().any(|start| text.trim_ascii_start().starts_with(start));
+    has_heading && lines.any(|line| line == b"```" || line == b"----")
+}
+
+fn refuse_known_binaries(file: &[u8]) -> Result<(), IntakeError> {
+    let has_stream = |name: &str| {
+        let name: Vec<u8> = name.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        file.windows(name.len()).any(|window| window == name)
+    };
+    if file.starts_with(b"\xd0\xcf\x11\xe0") {
+        return Err(if has_stream("__substg1.0_") {
+            IntakeError::new("it is an Outlook message", "save it as .eml and publish that")
+        } else if has_stream("EncryptedPackage") {
+            IntakeError::new("it is an encrypted Microsoft Office document", "save it without its password")
+        } else {
+            IntakeError::new("it is a Microsoft Office document", AS_CSV)
+        });
+    }
+    match SIGNATURES.iter().find(|(signature, _)| file.starts_with(signature)) {
+        Some((_, what)) => Err(IntakeError::new(format!("it is {what}"), AS_FILE)),
+        None => Ok(()),
+    }
+}

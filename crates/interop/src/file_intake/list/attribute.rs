@@ -1,0 +1,107 @@
+//! One value of a list on its way to becoming a MISP attribute.
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::entry::ListValue;
+use super::labels::{ListLabels, Tag};
+use crate::formats::misp::UNKNOWN_ROLE_TAG;
+use crate::formats::signs;
+
+#[derive(Clone, Copy)]
+pub(super) struct ValueDates {
+    pub(super) first_seen: Option<Timestamp>,
+    pub(super) last_seen: Option<Timestamp>,
+    pub(super) valid_until: Option<Timestamp>,
+}
+
+impl ValueDates {
+    /// Widens the dates to cover those of another row with the same value.
+    fn merge(&mut self, other: Self) {
+        self.first_seen = self.first_seen.into_iter().chain(other.first_seen).min();
+        self.last_seen = self.last_seen.max(other.last_seen);
+        self.valid_until = match (self.valid_until, other.valid_until) {
+            (Some(own), Some(other)) => Some(own.max(other)),
+            _ => None,
+        };
+    }
+}
+
+pub(super) struct PendingAttribute {
+    pub(super) entry: ListValue,
+    pub(super) to_ids: Option<bool>,
+    pub(super) comment: String,
+    pub(super) labels: ListLabels,
+    pub(super) dates: ValueDates,
+    /// The index of its line in the report.
+    pub(super) report_index: usize,
+}
+
+impl PendingAttribute {
+    pub(super) fn is_for_detection(&self) -> bool {
+        self.to_ids.unwrap_or(self.entry.is_for_detection())
+    }
+
+    /// Adds what a later row says about the same value.
+    pub(super) fn merge_duplicate(&mut self, duplicate: &ListValue, to_ids: Option<bool>, dates: ValueDates) {
+        if to_ids == Some(false) {
+            self.to_ids = to_ids;
+        }
+
+        let is_declared_indicator = duplicate.is_announced || duplicate.is_defanged;
+        if is_declared_indicator && duplicate.doubt.is_none() {
+            self.entry.doubt = None;
+        }
+        self.entry.is_announced |= is_declared_indicator;
+        self.entry.could_be_file &= duplicate.could_be_file;
+        self.entry.has_unknown_role |= duplicate.has_unknown_role;
+        self.dates.merge(dates);
+    }
+
+    /// Takes `comment` if it is shorter, or sorts first at equal length. The old comment's restrictions still apply.
+    pub(super) fn keep_shorter_comment(&mut self, comment: &str) {
+        if (comment.len(), comment) < (self.comment.len(), self.comment.as_str()) {
+            self.labels.add(signs::in_text(&self.comment));
+            comment.clone_into(&mut self.comment);
+        }
+    }
+
+    pub(super) fn into_json(self, list_labels: ListLabels) -> ListAttributeJson {
+        let mut tags = self.labels.tags(Some(list_labels));
+        if self.entry.has_unknown_role {
+            tags.push(Tag { name: UNKNOWN_ROLE_TAG.to_owned() });
+        }
+
+        ListAttributeJson {
+            to_ids: !self.entry.is_victim() && self.is_for_detection(),
+            type_name: self.entry.type_name,
+            value: self.entry.value,
+            comment: self.comment,
+            distribution: self.labels.distribution.map(|level| level.to_string()),
+            first_seen: self.dates.first_seen.map(|time| time.to_string()),
+            last_seen: self.dates.last_seen.map(|time| time.to_string()),
+            valid_until: self.dates.valid_until.map(|time| time.to_string()),
+            tags,
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct ListAttributeJson {
+    #[serde(rename = "type")]
+    type_name: &'static str,
+    value: String,
+    to_ids: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    comment: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    distribution: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_seen: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_seen: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    valid_until: Option<String>,
+    #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<Tag>,
+}

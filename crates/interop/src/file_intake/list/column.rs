@@ -1,0 +1,273 @@
+//! The meaning of each column of a table: by its header, by its content, by the other columns, or as the operator says.
+
+mod feeds;
+mod inference;
+
+use std::str::FromStr;
+
+pub(super) use feeds::is_abuse_report;
+pub(super) use inference::columns;
+
+use super::cell::{is_blank, short};
+use super::handling;
+use super::hint::{self, TypeHint, has_any, is_in, words};
+use super::layout::ColumnUse;
+use crate::formats::intake::IntakeError;
+use crate::formats::intelmq::is_dotted_field;
+use crate::formats::signs::{self, FieldKind};
+use crate::values::labelling::printable;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ColumnMeaning {
+    Values(TypeHint),
+    /// The last address of a range, or its mask.
+    RangeEnd,
+    Type,
+    Comment,
+    Label,
+    Distribution,
+    /// Whether the row is for detection.
+    Detection,
+    /// Whether the row is marked as harmless.
+    Benign,
+    Victim,
+    /// The kind of incident, which says whose hosts the row lists.
+    Category,
+    /// When the row was observed or reported.
+    Date,
+    FirstSeen,
+    LastSeen,
+    ValidUntil,
+    /// The column is not shared, because its content is unknown.
+    Ignore,
+}
+
+/// Each meaning, its `--column` name, and its headers in lower case without spaces or punctuation.
+const MEANINGS: [(ColumnMeaning, &str, &str); 14] = [
+    (
+        ColumnMeaning::Type,
+        "type",
+        "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype",
+    ),
+    (
+        ColumnMeaning::Comment,
+        "comment",
+        "comment comments description descriptions context note notes remark remarks kommentar bemerkung beschreibung \
+         commentaire comentario descripción descrizione opmerking omschrijving opis komentarz",
+    ),
+    (ColumnMeaning::Label, "label", ""),
+    (ColumnMeaning::Distribution, "distribution", ""),
+    (ColumnMeaning::Detection, "detection", "toids ids block malicious ismalicious"),
+    (
+        ColumnMeaning::Benign,
+        "benign",
+        "benign isbenign falsepositive fp whitelisted allowlisted allowed deleted revoked",
+    ),
+    (ColumnMeaning::Victim, "victim", ""),
+    (
+        ColumnMeaning::Category,
+        "category",
+        "category categories report reporttype classificationtype eventtype incidenttype threattype threatcategory abusetype \
+         kategorie kategoria catégorie categoria categoría categorie",
+    ),
+    (
+        ColumnMeaning::Date,
+        "date",
+        "date time timestamp datetime ts seen observed detected reported added dateadded updated lastupdated eventtime \
+         eventdate timesource sourcetime datum zeit zeitpunkt zeitstempel fecha czas horodatage",
+    ),
+    (ColumnMeaning::FirstSeen, "first-seen", "firstseen firstobserved firstseendate datefirstseen validfrom gültigab"),
+    (ColumnMeaning::LastSeen, "last-seen", "lastseen lastobserved lastseendate datelastseen lastonline"),
+    (
+        ColumnMeaning::ValidUntil,
+        "valid-until",
+        "validuntil validto validtill validthrough expires expireson expiresat expiry expirydate expiration expirationdate \
+         expirationtime expirationdatetime gültigbis ablaufdatum",
+    ),
+    (ColumnMeaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
+    (ColumnMeaning::Ignore, "ignore", ""),
+];
+/// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
+const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
+                            patched exposed exposure schwachstelle botname";
+const AS_HEADERS: &str = "as asname asnum asnumber asnummer autonomoussystem originas sourceas srcas";
+const RECIPIENTS: &str = "recipient recipients rcpt empfänger destinataire";
+const SOURCES: &str = "src source srcip ipsrc sender from";
+const DESTINATIONS: &str = "dst dest destination dstip ipdst";
+
+impl ColumnMeaning {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Values(hint) => hint.describe(),
+            _ => MEANINGS.iter().find(|(meaning, ..)| *meaning == self).map_or("", |(_, name, _)| name),
+        }
+    }
+
+    /// Infers a column's meaning from its header alone.
+    pub(super) fn of(header: &str) -> Option<Self> {
+        let mut words = words(header);
+        words.retain(|word| word != "utc");
+        let joined = words.concat();
+        if joined.is_empty() {
+            return None;
+        }
+
+        if is_dotted_field(header) && !header.starts_with("extra.") {
+            return Some(Self::of_intelmq(header));
+        }
+
+        // Columns that restrict sharing come first, so that no other meaning can hide them.
+        let ends_with_distribution = words.len() > 1 && joined.ends_with("distribution");
+        if ends_with_distribution || joined == "distribution" || joined == "sharinggroupid" {
+            return Some(Self::Distribution);
+        }
+        match signs::field_kind(header) {
+            Some(FieldKind::Victim) => return Some(Self::Victim),
+            // A header such as `Notes (TLP:AMBER)` labels its column; it does not mean that the cells are labels.
+            Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
+            None if handling::is_header(&words) => return Some(Self::Label),
+            _ => {}
+        }
+        let is_recipient = joined == "to" || words.len() <= 3 && has_any(&words, RECIPIENTS);
+        if signs::names_victim(header) || is_recipient || hint::names_others_machines(&words) {
+            return Some(Self::Victim);
+        }
+
+        if let Some((meaning, ..)) = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)) {
+            return Some(*meaning);
+        }
+        Self::from_type_words(&words)
+    }
+
+    /// The meaning of a header that names a type of indicator.
+    fn from_type_words(words: &[String]) -> Option<Self> {
+        let hint = TypeHint::named(words)?;
+
+        // Such columns only describe an indicator, or link to a ticket.
+        let is_description = matches!(hint, TypeHint::Name | TypeHint::Reference | TypeHint::Type("AS"));
+        let is_about_values = has_any(words, "id status type size count country malware")
+            && TypeHint::topic(words) == Some(TypeHint::Any);
+        if is_description || is_about_values { None } else { Some(Self::Values(hint)) }
+    }
+
+    fn of_intelmq(field: &str) -> Self {
+        match field {
+            "source.ip" => Self::Values(TypeHint::Address),
+            "source.fqdn" => Self::Values(TypeHint::Host),
+            "source.url" => Self::Values(TypeHint::Url),
+            "malware.hash.md5" | "malware.hash.sha1" | "malware.hash.sha256" => Self::Values(TypeHint::Digest),
+            "destination.ip" | "destination.fqdn" | "destination.url" | "destination.account" => Self::Victim,
+            "classification.type" => Self::Category,
+            "time.source" => Self::LastSeen,
+            "time.observation" => Self::Date,
+            _ => Self::Ignore,
+        }
+    }
+
+    pub(super) const fn has_values(self) -> bool {
+        matches!(self, Self::Values(_))
+    }
+}
+
+/// An operator's override of a column's meaning: `NAME=MEANING`, where `NAME` is the header or column number.
+///
+/// Restriction hints in the column still apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColumnChoice {
+    pub(super) name: String,
+    pub(super) meaning: ColumnMeaning,
+}
+
+impl FromStr for ColumnChoice {
+    type Err = IntakeError;
+
+    fn from_str(text: &str) -> Result<Self, IntakeError> {
+        const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
+                            category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain or ip-src";
+        let invalid = |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", printable(text)), HINT);
+        let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
+        let known = MEANINGS.iter().find(|(_, name, _)| meaning.trim().eq_ignore_ascii_case(name));
+        let meaning =
+            known.map(|(meaning, ..)| *meaning).or_else(|| TypeHint::of_type(meaning).map(ColumnMeaning::Values));
+        Ok(Self { name: name.trim().to_owned(), meaning: meaning.ok_or_else(|| invalid("unknown meaning"))? })
+    }
+}
+
+impl ColumnChoice {
+    pub(super) fn is_for(&self, number: usize, header: &str) -> bool {
+        self.name.parse() == Ok(number) || !header.is_empty() && self.name.to_lowercase() == header.to_lowercase()
+    }
+}
+
+pub(super) struct Column {
+    pub(super) header: String,
+    pub(super) meaning: ColumnMeaning,
+    /// Whether the header attributes the values to the attacker, as `C2 address` does.
+    pub(super) is_hostile: bool,
+    /// Whether the header names a handling field, such as `TLP` or `Distribution`.
+    pub(super) is_label_field: bool,
+    /// Whether the cells are categories, even if `meaning` is overridden.
+    pub(super) is_category: bool,
+    /// Whether the cells quote an attacker's lure.
+    pub(super) is_quotation: bool,
+    pub(super) decided_by: &'static str,
+    words: Vec<String>,
+}
+
+impl Column {
+    fn new(header: &str) -> Self {
+        let meaning = ColumnMeaning::of(header);
+        let words = words(header);
+        Self {
+            header: header.to_owned(),
+            meaning: meaning.unwrap_or(ColumnMeaning::Ignore),
+            is_hostile: hint::is_hostile(&words)
+                && !is_dotted_field(header)
+                && !has_any(&words, "indicator indicators ioc iocs"),
+            is_label_field: matches!(meaning, Some(ColumnMeaning::Label | ColumnMeaning::Distribution)),
+            is_category: meaning == Some(ColumnMeaning::Category),
+            is_quotation: signs::names_quotation(header),
+            decided_by: if meaning.is_some() { "header" } else { "unknown" },
+            words,
+        }
+    }
+
+    fn set(&mut self, meaning: ColumnMeaning, decided_by: &'static str) {
+        self.meaning = meaning;
+        self.decided_by = decided_by;
+    }
+
+    fn is_network(&self) -> bool {
+        matches!(self.meaning, ColumnMeaning::Values(hint) if hint.is_network())
+    }
+
+    /// Whether its header or the operator calls its values indicators.
+    pub(super) fn states_role(&self) -> bool {
+        self.decided_by == "option" || hint::is_hostile(&self.words)
+    }
+
+    pub(super) fn is_destination(&self) -> bool {
+        !self.is_hostile && has_any(&self.words, DESTINATIONS)
+    }
+
+    fn is_as_number(&self) -> bool {
+        has_any(&self.words, "asn") || !self.words.is_empty() && is_in(AS_HEADERS, &self.words.concat())
+    }
+
+    pub(super) fn report(&self, at: usize) -> ColumnUse {
+        use ColumnMeaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
+        let Self { meaning, decided_by, .. } = *self;
+        let shared =
+            matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil);
+        ColumnUse { number: at + 1, name: short(&self.header), meaning: meaning.name(), shared, decided_by }
+    }
+}
+
+/// Whether something is true of most cells of a column.
+fn most(sample: &[Vec<String>], at: usize, is: &dyn Fn(&str) -> bool) -> bool {
+    2 * cells(sample, at).filter(|cell| is(cell)).count() > cells(sample, at).count()
+}
+
+fn cells(sample: &[Vec<String>], at: usize) -> impl Iterator<Item = &String> {
+    sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell))
+}

@@ -1,0 +1,131 @@
+//! Recognises abuse reports and public feeds, and the columns that are typical of them.
+
+use super::{Column, ColumnMeaning, SCAN_HEADERS, SOURCES, cells, most};
+use crate::file_intake::list::hint::{self, TypeHint, has_any};
+use crate::file_intake::list::{category, cell, date, handling, links};
+
+/// Dates under these headers are not sightings.
+const OTHER_DATES: &str = "after before birth compilation compile compiled creation deadline due end expiration expires expiry \
+                           issued registered registration until valid whois";
+
+/// Whether a table looks like the reports that a CERT gets about the hosts of its own country.
+pub(in crate::file_intake::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>]) -> bool {
+    let has_header = |list: &str| columns.iter().any(|column| has_any(&column.words, list));
+    let has_cells = |is: &dyn Fn(&str) -> bool| (0..columns.len()).any(|at| most(sample, at, is));
+
+    // Some tables give themselves away by their format, or by the categories in them.
+    let is_n6 = has_header("category") && has_header("fqdn") && has_header("ip address");
+    let is_intelmq =
+        columns.iter().any(|column| column.header.starts_with("source.") || column.words == ["classification", "type"]);
+    if is_n6 || is_intelmq || has_victim_category(columns, sample) {
+        return true;
+    }
+
+    // Team Cymru's bulk format has no header: `64500 | 192.0.2.1 | … | EXAMPLE-NET, AT`.
+    let is_bulk = has_cells(&|cell| cell.parse::<u32>().is_ok()) && has_cells(&is_as_name);
+    let has_as_numbers = is_bulk || columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
+
+    // A sinkhole's log names the malware and both ends of each connection.
+    let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == ColumnMeaning::Victim);
+    let is_sinkhole_log = has_header("malware botnet family")
+        && networks().any(Column::is_destination)
+        && networks().any(|column| !column.is_destination());
+
+    let describes_hosts = has_as_numbers || is_sinkhole_log || has_header("bot sinkhole") || has_header(SCAN_HEADERS);
+    describes_hosts && has_cells(&cell::is_address)
+}
+
+fn has_victim_category(columns: &[Column], sample: &[Vec<String>]) -> bool {
+    let categories = columns.iter().enumerate().filter(|(_, column)| column.is_category);
+    categories.flat_map(|(index, _)| cells(sample, index)).any(|cell| category::is_of_victims(cell))
+}
+
+fn is_as_number(cell: &str) -> bool {
+    let number = cell.strip_prefix("AS").and_then(|rest| rest.split_whitespace().next());
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
+}
+
+/// Whether a cell ends with a country code, as in `EXAMPLE-NET, AT`.
+fn is_as_name(cell: &str) -> bool {
+    let Some((_, country)) = cell.rsplit_once(", ") else { return false };
+    country.len() == 2 && country.bytes().all(|byte| byte.is_ascii_uppercase())
+}
+
+/// Finds categories and dates under other headers, or under none.
+pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<String>]) {
+    let has_category = columns.iter().any(|column| column.is_category);
+    let has_date = columns.iter().any(|column| {
+        matches!(column.meaning, ColumnMeaning::Date | ColumnMeaning::FirstSeen | ColumnMeaning::LastSeen)
+    });
+
+    for (index, column) in columns.iter_mut().enumerate() {
+        let is_unknown = column.decided_by == "unknown";
+        let is_category = |cell: &str| category::read(cell).is_some() && !cell::is_values(cell);
+        if column.is_label_field {
+            // A column called `Classification` can hold kinds of threat as well as labels.
+            column.is_category = handling::may_classify_threats(&column.words)
+                && cells(sample, index).any(|cell| handling::is_threat(cell));
+        } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
+            // A `source` or `feed` called "honeypot" says who saw the host.
+            let is_origin = has_any(&column.words, "source feed origin sensor");
+            column.is_category =
+                most(sample, index, &|cell| if is_origin { category::is_of_victims(cell) } else { is_category(cell) });
+        }
+
+        // `Data` is the date in several languages.
+        let may_be_date = (is_unknown || column.words == ["data"]) && !has_date && !has_any(&column.words, OTHER_DATES);
+        if may_be_date && most(sample, index, &|cell| date::recognise(cell).is_some()) {
+            column.set(ColumnMeaning::Date, "content");
+        }
+    }
+}
+
+/// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
+pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<String>]) {
+    if (0..columns.len()).any(|index| most(sample, index, &cell::is_address)) {
+        find_range_columns(columns, sample);
+        ignore_network_details(columns, sample);
+    }
+}
+
+fn find_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+    let has_addresses = |at: usize| most(sample, at, &cell::is_address);
+    for at in 0..columns.len() {
+        if let Some([start, end]) = columns.get_mut(at..at + 2)
+            && has_any(&start.words, "start begin first")
+            && has_any(&end.words, "end stop last")
+            && start.decided_by == "unknown"
+            && !hint::is_third_party(&start.words)
+            && has_addresses(at)
+            && has_addresses(at + 1)
+        {
+            start.set(ColumnMeaning::Values(TypeHint::Address), "content");
+            end.set(ColumnMeaning::RangeEnd, "content");
+        }
+    }
+}
+
+/// Ignores columns with prefix lengths or abuse contacts, which would otherwise be read as indicators.
+fn ignore_network_details(columns: &mut [Column], sample: &[Vec<String>]) {
+    let lists_networks = columns.iter().any(|column| {
+        column.meaning == ColumnMeaning::RangeEnd
+            || column.is_as_number()
+            || has_any(&column.words, "cidr netblock network prefix subnet")
+    });
+
+    for (at, column) in columns.iter_mut().enumerate().filter(|(_, column)| !column.is_hostile) {
+        let is_detail = match column.meaning {
+            ColumnMeaning::Values(TypeHint::Address) => {
+                most(sample, at, &|cell| cell.trim_start_matches('/').parse::<u8>().is_ok())
+            }
+            ColumnMeaning::Values(TypeHint::Mailbox) if lists_networks && column.words == ["email"] => true,
+            ColumnMeaning::Values(TypeHint::Mailbox) | ColumnMeaning::Ignore => {
+                !has_any(&column.words, SOURCES) && most(sample, at, &links::is_abuse_contact)
+            }
+            _ => false,
+        };
+        if is_detail {
+            column.set(ColumnMeaning::Ignore, "content");
+        }
+    }
+}

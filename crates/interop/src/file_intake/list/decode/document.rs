@@ -1,0 +1,87 @@
+//! The decoders' output, which the list reader consumes.
+
+use crate::file_intake::list::LIST_BYTES_MAX;
+use crate::file_intake::list::workbook::Sheet;
+use crate::formats::extract::{TextFragment, TextLocation, tsv_cell};
+use crate::formats::intake::IntakeError;
+
+/// The type of a decoded file, which affects how its labels and lines are interpreted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ListFileKind {
+    #[default]
+    Text,
+    Pdf,
+    Mail,
+    Workbook,
+    /// n6, STIX 1 or OpenIOC.
+    Records,
+}
+
+/// A decoded file. Its labels govern the files in it.
+#[derive(Default)]
+pub(in crate::file_intake::list) struct DecodedFile {
+    pub(in crate::file_intake::list) kind: ListFileKind,
+    /// The file's name within its mail or archive.
+    pub(in crate::file_intake::list) name: String,
+    /// The subject of a mail.
+    pub(in crate::file_intake::list) subject: String,
+    /// The texts that values are read from, with tables as tab-separated lines.
+    pub(in crate::file_intake::list) sheets: Vec<Sheet>,
+    /// The texts that are read only for restriction hints.
+    pub(in crate::file_intake::list) metadata: Vec<TextFragment>,
+    /// Attachments, forwarded messages, or the members of an archive.
+    pub(in crate::file_intake::list) children: Vec<Self>,
+}
+
+impl DecodedFile {
+    pub(super) fn new(kind: ListFileKind) -> Self {
+        Self { kind, ..Self::default() }
+    }
+
+    pub(super) fn add_text(&mut self, name: &str, text: String) {
+        self.sheets.push(Sheet { name: name.to_owned(), text, is_hidden: false, hidden_rows: Default::default() });
+    }
+
+    pub(super) fn add_hidden(&mut self, text: String) {
+        if !text.trim().is_empty() {
+            self.metadata.push(TextFragment { place: TextLocation::Comment, text });
+        }
+    }
+}
+
+/// The records of a structured format as a table.
+pub(super) struct RecordTable<const COLUMNS: usize> {
+    text: String,
+    /// Texts outside the table.
+    pub(super) metadata: Vec<TextFragment>,
+    /// Notes for the publisher on what was omitted.
+    pub(super) notes: Vec<String>,
+}
+
+impl<const COLUMNS: usize> RecordTable<COLUMNS> {
+    pub(super) fn new(header: [&str; COLUMNS]) -> Self {
+        Self { text: header.join("\t"), metadata: Vec::new(), notes: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, cells: [&str; COLUMNS]) -> Result<(), IntakeError> {
+        self.text.extend(["\n", &cells.map(tsv_cell).join("\t")]);
+        if self.text.len() > LIST_BYTES_MAX { Err(too_much_text()) } else { Ok(()) }
+    }
+
+    pub(super) fn note_count(&mut self, what: &str, count: usize) {
+        if count > 0 {
+            self.notes.push(format!("{what}: {count}"));
+        }
+    }
+
+    pub(super) fn finish(self, notes: &mut Vec<String>) -> DecodedFile {
+        notes.extend(self.notes);
+        let mut document = DecodedFile { metadata: self.metadata, ..DecodedFile::new(ListFileKind::Records) };
+        document.add_text("", self.text);
+        document
+    }
+}
+
+pub(super) fn too_much_text() -> IntakeError {
+    IntakeError::new(format!("it expands to more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts")
+}

@@ -1,0 +1,364 @@
+//! The first stage of reading a list: from bytes to text and tables. It decides nothing about what a line means.
+//!
+//! An undecodable file is an error. Inside a mail or archive it holds the list for review instead, as it may contain a label.
+
+mod document;
+mod n6;
+mod openioc;
+mod pdf;
+mod stix1;
+mod thread;
+mod word;
+mod xml;
+
+pub(super) use document::DecodedFile;
+pub(crate) use document::ListFileKind;
+
+use super::cell::short;
+use super::labels::sign_in_other_code_page;
+use super::{LIST_BYTES_MAX, workbook};
+use crate::formats::extract::mail::{self, MimePartRole};
+use crate::formats::extract::{
+    self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html, is_pdf,
+    is_zip,
+};
+use crate::formats::intake::{self, IntakeError, is_markup};
+use document::too_much_text;
+
+/// Maximum number of attachments, messages and archive members in one file.
+const FILES_MAX: usize = 1_000;
+const DEPTH_MAX: usize = 8;
+/// What file managers add to an archive.
+const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
+const RULE_ENDINGS: [&str; 5] = [".yar", ".yara", ".yml", ".yaml", ".rules"];
+/// Markers of n6, STIX or OpenIOC pasted into text. Reading those as lines would lose their markings and negations.
+const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":", "STIX_Package>", "</IndicatorItem>"];
+const BY_ITSELF: &str = "publish it by itself";
+
+/// Whether a file is an archive, an office document, a PDF or a mail.
+pub(crate) fn is_container(file: &[u8]) -> bool {
+    is_zip(file) || is_pdf(file) || mail::is_mail(file)
+}
+
+/// Whether JSON or XML is n6, STIX 1 or OpenIOC.
+pub(crate) fn has_records(text: &[u8]) -> bool {
+    n6::is_n6(text) || xml::root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
+}
+
+/// Decodes one file with all that is in it, within one set of limits.
+#[derive(Default)]
+pub(super) struct Decoder {
+    /// The code page given by the publisher.
+    code_page: Option<CodePage>,
+    inflated_left: usize,
+    text_bytes: usize,
+    files: usize,
+    depth: usize,
+    pub(super) notes: Vec<String>,
+    /// Reasons to hold the list for review.
+    pub(super) holds: Vec<String>,
+    /// The error to give if text in an uncertain code page would be shared.
+    pub(super) uncertain_code_page: Option<IntakeError>,
+}
+
+impl Decoder {
+    pub(super) fn new(code_page: Option<CodePage>) -> Self {
+        Self { code_page, inflated_left: INFLATED_BYTES_MAX, ..Self::default() }
+    }
+
+    /// `declared` is the code page that a mail states for the file.
+    pub(super) fn file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
+        let document = if is_zip(file) {
+            self.package(file)?
+        } else if mail::is_mail(file) {
+            self.mailbox(file)?
+        } else if is_pdf(file) {
+            self.pdf(file)?
+        } else {
+            self.text_file(file, declared)?
+        };
+        self.counted(document)
+    }
+
+    fn counted(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
+        self.text_bytes += document.sheets.iter().map(|sheet| sheet.text.len()).sum::<usize>();
+        self.text_bytes += document.metadata.iter().map(|piece| piece.text.len()).sum::<usize>();
+        self.check_limits().map(|()| document)
+    }
+
+    fn check_limits(&self) -> Result<(), IntakeError> {
+        if self.text_bytes > LIST_BYTES_MAX || self.inflated_left == 0 {
+            Err(too_much_text())
+        } else if self.files > FILES_MAX {
+            Err(IntakeError::more_than(FILES_MAX, "files or messages"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Decodes a nested file. A failure holds the list for review, unless a limit of the outer file is exceeded.
+    fn child(&mut self, name: &str, file: Vec<u8>, declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
+        self.files += 1;
+        self.depth += 1;
+        let decoded = self.unpack(file).and_then(|file| self.file(&file, declared));
+        self.depth -= 1;
+        self.check_limits()?;
+
+        let mut document = decoded.unwrap_or_else(|error| {
+            self.hold_part(name, &error);
+            DecodedFile::default()
+        });
+
+        if RULE_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending)) {
+            self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", short(name)));
+            std::mem::take(&mut document.sheets).into_iter().for_each(|sheet| document.add_hidden(sheet.text));
+        }
+        Ok(DecodedFile { name: name.to_owned(), ..document })
+    }
+
+    fn unpack(&mut self, file: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+        if self.depth > DEPTH_MAX {
+            return Err(IntakeError::new(format!("it is nested in more than {DEPTH_MAX} files"), BY_ITSELF));
+        }
+        if is_container(&file) {
+            return Ok(file);
+        }
+
+        // Invalid gzip may have expanded up to the limit before it failed.
+        let cost_of_failure = if file.starts_with(b"\x1f\x8b") { LIST_BYTES_MAX } else { 0 };
+        let unpacked = intake::decode(file, LIST_BYTES_MAX);
+        self.inflated_left = self.inflated_left.saturating_sub(unpacked.as_ref().map_or(cost_of_failure, Vec::len));
+        let file = unpacked?;
+        if is_container(&file) || extract::decode_text(&file).is_some() {
+            Ok(file)
+        } else {
+            Err(IntakeError::new("it is a picture or other binary data", BY_ITSELF))
+        }
+    }
+
+    fn hold_part(&mut self, name: &str, cause: &dyn std::fmt::Display) {
+        self.holds.push(format!("`{}` cannot be read ({cause})", short(name)));
+    }
+
+    /// Decodes a file that is text: structured records, a mail, HTML or plain lines.
+    fn text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
+        let text = self.text(file, declared.or_else(|| xml::declared_code_page(file)));
+
+        if n6::is_n6(text.as_bytes()) {
+            return Ok(n6::read(text.as_bytes())?.finish(&mut self.notes));
+        }
+        if has_records(text.as_bytes()) {
+            let root = xml::parse(&text)?;
+            if root.name == stix1::ROOT {
+                return Ok(stix1::read(&root, &mut self.holds)?.finish(&mut self.notes));
+            }
+            return Ok(openioc::read(&root)?.finish(&mut self.notes));
+        }
+
+        // A mail with bare carriage returns is recognised only now that its line ends are normalised.
+        if mail::is_mail(text.as_bytes()) {
+            return self.mailbox(text.as_bytes());
+        }
+
+        let mut document = DecodedFile::default();
+        if html::is_html(&text) {
+            self.hold_if_struck_out(&text);
+            let html = html::read(&text).map_err(|reason| unreadable("HTML", reason))?;
+            document.add_text("", html.text);
+            document.add_hidden(html.hidden);
+        } else if self.depth > 0 && !text.trim().is_empty() && is_markup(text.as_bytes()) {
+            // Read as lines, a MISP event or a STIX bundle would lose its markings.
+            return Err(IntakeError::new("it is JSON or XML that has to be published by itself", BY_ITSELF));
+        } else {
+            self.hold_if_encoded(&text);
+            document.add_text("", text);
+        }
+        Ok(document)
+    }
+
+    fn hold_if_encoded(&mut self, text: &str) {
+        let reason = extract::encoded_content(text)
+            .or(extract::declares_quoted_printable(text).then_some(ExtractionError::Embedded));
+        self.holds.extend(reason.map(|reason| format!("a part of the text cannot be decoded ({reason})")));
+        if PASTED_RECORDS.iter().any(|marker| text.contains(marker)) {
+            self.holds.push("the text has n6, STIX or OpenIOC pasted into it, whose markings are not read".to_owned());
+        }
+    }
+
+    /// Authors strike out wrong values, which the extracted text would still contain.
+    fn hold_if_struck_out(&mut self, html: &str) {
+        let html = html.to_ascii_lowercase();
+        if ["<s>", "<s ", "<strike", "<del>", "<del "].iter().any(|tag| html.contains(tag)) {
+            self.holds.push("it has struck-out text".to_owned());
+        }
+    }
+
+    /// Converts text to UTF-8 with line feeds.
+    fn text(&mut self, bytes: &[u8], declared: Option<CodePage>) -> String {
+        let text = match LegacyText::of(bytes) {
+            None => String::from_utf8_lossy(bytes),
+            Some(legacy) => {
+                let code_page = self.code_page.or(declared).unwrap_or_else(|| self.detect(&legacy));
+                self.holds.extend(sign_in_other_code_page(&legacy, code_page));
+                code_page.decode(bytes).into()
+            }
+        };
+        // Old spreadsheets for macOS end lines with a carriage return alone.
+        text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+    }
+
+    fn detect(&mut self, legacy: &LegacyText<'_>) -> CodePage {
+        let extract::CodePageGuess { code_page, rival } = legacy.detect();
+        self.notes
+            .push(format!("the file is not UTF-8 and was read as {code_page}; `--encoding` names another code page"));
+        if let Some(rival) = rival {
+            let [one, other] = legacy.difference([code_page, rival]).map(|text| short(text.trim()));
+            let cause = format!("its encoding is unclear: it says `{one}` in {code_page}, and `{other}` in {rival}");
+            let hint = "name the right one, as in `--encoding windows-1250`, or save the file as UTF-8";
+            self.uncertain_code_page.get_or_insert(IntakeError::new(cause, hint));
+        }
+        code_page
+    }
+
+    fn package(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        let is_workbook = workbook::is_workbook(file);
+        let what = if is_workbook { "spreadsheet" } else { "ZIP archive or office document" };
+        let mut archive = Archive::open(file).map_err(|reason| unreadable(what, reason))?;
+        if !archive.is_office_document() {
+            self.archive(&mut archive)
+        } else if let Some(body) = archive.word_body() {
+            let metadata = self.extracted("Word document", file)?.other;
+            let xml = archive.inflate(body, &mut self.inflated_left).map_err(|it| unreadable("Word document", it))?;
+            let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
+            word::read(&root, metadata).map_err(|reason| unreadable("Word document", reason))
+        } else if is_workbook {
+            let workbook::Workbook { sheets, outside_cells } = workbook::read_within(file, &mut self.inflated_left)?;
+            Ok(DecodedFile { sheets, metadata: outside_cells, ..DecodedFile::new(ListFileKind::Workbook) })
+        } else {
+            let hint = "save it as .docx, .xlsx, .ods or PDF; `--format file` shares it unchanged as a signed file";
+            Err(IntakeError::new("it is an office document of a kind that is not read for indicators", hint))
+        }
+    }
+
+    fn archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
+        let mut document = DecodedFile::default();
+        document.add_hidden(self.text(archive.comments().trim_ascii(), None));
+        for (index, name) in archive.names.clone().iter().enumerate() {
+            // Names are not shared, but are scanned for restriction hints.
+            let name = self.text(name, "cp850".parse().ok());
+            let base_name = name.rsplit('/').next().unwrap_or_default();
+            if base_name.is_empty() || name.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&base_name) {
+                continue;
+            }
+            let file = match archive.inflate(index, &mut self.inflated_left) {
+                Ok(file) if file.len() <= LIST_BYTES_MAX => file,
+                Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text()),
+                Err(reason) => return Err(unreadable("ZIP archive", reason)),
+            };
+            document.children.push(self.child(&name, file, None)?);
+        }
+        Ok(document)
+    }
+
+    fn extracted(&mut self, what: &str, file: &[u8]) -> Result<extract::DocumentText, IntakeError> {
+        let content = extract::content(file, &mut self.inflated_left).map_err(|reason| unreadable(what, reason))?;
+        self.holds.extend(content.unread.map(|reason| format!("a part of the {what} cannot be read ({reason})")));
+        Ok(content)
+    }
+
+    fn pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        if !pdf::is_complete(file) {
+            return Err(unreadable("PDF document", ExtractionError::Damaged));
+        }
+        let content = self.extracted("PDF document", file)?;
+        let text = pdf::join_wrapped_values(&content.body.join("\n"));
+        self.holds.extend(pdf::misaligned_row(&text).map(|row| {
+            let row = short(&row.replace('\t', " "));
+            format!("a table of the PDF names victims or labels, and the columns of `{row}` are unclear")
+        }));
+        let mut document = DecodedFile { metadata: content.other, ..DecodedFile::new(ListFileKind::Pdf) };
+        document.add_text("", text);
+        Ok(document)
+    }
+
+    fn mailbox(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        let messages = mail::messages(file).map_err(|reason| unreadable("mail", reason))?;
+        if let [message] = messages.as_slice() {
+            return self.mail(message);
+        }
+        let child =
+            |(number, message): (usize, &[u8])| self.child(&format!("message {number}"), message.to_vec(), None);
+        let children = (1..).zip(messages).map(child).collect::<Result<_, _>>()?;
+        Ok(DecodedFile { children, ..DecodedFile::new(ListFileKind::Mail) })
+    }
+
+    /// Decodes one mail. Its attachments and the messages that it quotes become nested files.
+    fn mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        let mail = mail::read(file).map_err(|reason| unreadable("mail", reason))?;
+        let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
+        document.subject = mail.subject;
+
+        // A part that cannot be read may have a label, so it holds the list for review.
+        let mut body = String::new();
+        for (number, part) in (1..).zip(mail.parts) {
+            let name = part.file_name.unwrap_or_else(|| format!("part {number}"));
+            match (part.content, part.role) {
+                (Err(reason), _) => self.hold_part(&name, &reason),
+                (Ok(file), MimePartRole::Attachment) => {
+                    document.children.push(self.child(&name, file, part.code_page)?)
+                }
+                (Ok(bytes), _) if bytes.contains(&0) || extract::decode_text(&bytes).is_none() => {
+                    self.hold_part(&name, &ExtractionError::Binary)
+                }
+                (Ok(bytes), role) => {
+                    let mut text = self.text(&bytes, part.code_page);
+                    if part.is_html {
+                        self.hold_if_struck_out(&text);
+                        let html = html::read(&text).map_err(|reason| unreadable("mail", reason))?;
+                        document.add_hidden(html.hidden);
+                        text = html.text;
+                    }
+                    self.hold_if_encoded(&text);
+
+                    match role {
+                        MimePartRole::Body => body.extend([&text, "\n"]),
+
+                        // Text that a mail program does not show is searched for labels, but not for values.
+                        _ => document.metadata.push(TextFragment { place: TextLocation::Body, text }),
+                    }
+                }
+            }
+        }
+
+        self.add_thread(&mut document, &body)?;
+        Ok(document)
+    }
+
+    /// Adds the sender's own text to a mail, and each message that it quotes as a nested file.
+    fn add_thread(&mut self, document: &mut DecodedFile, body: &str) -> Result<(), IntakeError> {
+        for (number, message) in thread::messages(body).enumerate() {
+            document.metadata.extend(message.headers);
+            if number == 0 {
+                document.add_text("body", message.text);
+                continue;
+            }
+
+            let name = format!("quoted message {number}");
+            let mut quoted = DecodedFile { name, subject: message.subject, ..DecodedFile::new(ListFileKind::Mail) };
+            quoted.add_text("", message.text);
+            self.files += 1;
+            document.children.push(self.counted(quoted)?);
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(what: &str, reason: ExtractionError) -> IntakeError {
+    let hint = match reason {
+        ExtractionError::Encrypted => "decrypt it, and publish the result",
+        ExtractionError::TooLarge => "publish it in parts",
+        ExtractionError::Compression => "unpack it and publish the files",
+        _ => "check that it was saved or copied whole; `--format file --not-inspected` shares it unchanged",
+    };
+    IntakeError::new(format!("the {what} cannot be read: {reason}"), hint)
+}

@@ -1,0 +1,169 @@
+//! Repairs what page layout does to a list. A PDF does not say which lines are wrapped, or which cells are empty.
+
+use crate::file_intake::list::cell;
+use crate::file_intake::list::column::ColumnMeaning;
+use crate::file_intake::list::entry::ListValue;
+use crate::file_intake::list::hint::TypeHint;
+
+/// PDF readers search this many trailing bytes for the end-of-file marker.
+const TRAILER_BYTES_MAX: usize = 1024;
+/// Hexadecimal digits of MD5, SHA-1, SHA-256 and SHA-512.
+const DIGEST_LENGTHS: [usize; 4] = [32, 40, 64, 128];
+/// Minimum length of a word that may have been wrapped. A shorter one does not fill a line or cell.
+const WRAPPED_BYTES_MIN: usize = 16;
+const WRAPPED_LINES_MAX: usize = 8;
+
+/// Minimum number of words in a full line of prose.
+const PROSE_WORDS_MIN: usize = 7;
+
+/// Whether the file has an end-of-file marker. A truncated file may have lost the page with its label.
+pub(super) fn is_complete(file: &[u8]) -> bool {
+    file.windows(5).rev().take(TRAILER_BYTES_MAX).any(|bytes| bytes == b"%%EOF")
+}
+
+/// Joins hashes, names and URLs that continue in the next line. Their halves would be wrong indicators.
+pub(super) fn join_wrapped_values(text: &str) -> String {
+    // Symbol fonts put their bullets into the private use area.
+    let is_padding = |c: char| c.is_whitespace() || matches!(c, '•' | '●' | '▪' | '\u{e000}'..='\u{f8ff}');
+    let mut lines = text.lines().map(|line| line.trim_start_matches(is_padding).trim_end());
+    let mut joined = String::with_capacity(text.len());
+    let mut expects_sha256 = false;
+
+    while let Some(mut line) = lines.next() {
+        loop {
+            expects_sha256 = is_sha256_context(line, expects_sha256);
+            joined.push_str(line);
+
+            // Take the lines that continue this line's last word, if there are any.
+            let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
+            let following = lines.clone().take(WRAPPED_LINES_MAX);
+            let count = digest_lines(last_word, following.clone(), expects_sha256)
+                .unwrap_or_else(|| address_lines(last_word, following));
+            let continuation: Vec<&str> = lines.by_ref().take(count).collect();
+            let Some((end, middle)) = continuation.split_last() else { break };
+
+            joined.extend(middle.iter().copied());
+            if !end.contains(char::is_whitespace) {
+                joined.push_str(end);
+                break;
+            }
+            // The next cell of the row may be wrapped too.
+            line = end;
+        }
+
+        let is_wrapped = lines.clone().next().is_some_and(|next| continues_sentence(line, next));
+        joined.push(if is_wrapped { ' ' } else { '\n' });
+    }
+    joined
+}
+
+/// Whether the last kind of hash that was named is SHA-256. Half of one looks like an MD5 hash.
+fn is_sha256_context(line: &str, was_sha256: bool) -> bool {
+    let compact = line.to_ascii_lowercase().replace(['-', ' '], "");
+    (was_sha256 || compact.contains("sha256")) && !compact.contains("md5") && !compact.contains("sha1")
+}
+
+/// Whether `next` continues a wrapped sentence, so that a domain at its start is not mistaken for a list entry.
+fn continues_sentence(line: &str, next: &str) -> bool {
+    let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN && cell::leading(line, TypeHint::Any).entries.is_empty();
+    is_prose
+        && !line.contains('\t')
+        && !next.contains('\t')
+        && line.ends_with(|c: char| c.is_alphabetic() || c == ',')
+        && next.starts_with(char::is_lowercase)
+        && (next.contains(' ') || next.ends_with('.'))
+        && !cell::leading(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
+}
+
+/// The number of following lines that complete a hash.
+fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expects_sha256: bool) -> Option<usize> {
+    let is_hex = |word: &str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if start.len() < WRAPPED_BYTES_MIN || !is_hex(start) {
+        return None;
+    }
+
+    let mut length = start.len();
+    let mut complete = None;
+    for (count, line) in (1..).zip(following) {
+        // A continuation is hexadecimal, and at most a little wider than the first line.
+        let Some(word) = line.split_whitespace().next() else { break };
+        if !is_hex(word) || word.len() > start.len() + 4 {
+            break;
+        }
+        length += word.len();
+
+        // A word that is a whole hash is the next entry, unless it completes an expected SHA-256 hash.
+        if DIGEST_LENGTHS.contains(&word.len()) && !(expects_sha256 && length == 64) {
+            break;
+        }
+        if DIGEST_LENGTHS.contains(&length) {
+            complete = Some(count);
+            if length >= 64 || !expects_sha256 {
+                break;
+            }
+        }
+
+        // Other text follows in this line, so the hash ends here.
+        if word.len() < line.len() {
+            break;
+        }
+    }
+    complete
+}
+
+/// The number of following lines that continue a URL or a host name.
+fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
+    let is_url = start.contains("//") || start.contains("[.]") && start.contains('/');
+    let mut previous = start;
+    let mut count = 0;
+    for line in following {
+        if !continues_address(previous, line, is_url) {
+            break;
+        }
+        previous = line;
+        count += 1;
+    }
+    count
+}
+
+fn continues_address(previous: &str, line: &str, is_url: bool) -> bool {
+    let first_cell = line.split('\t').next().unwrap_or_default().trim_end();
+    if first_cell.is_empty() || first_cell.contains("//") || previous.contains(char::is_whitespace) {
+        return false;
+    }
+
+    let word = first_cell.split(' ').next().unwrap_or_default();
+    let is_cut_at_dot = previous.ends_with("[.]") || word.starts_with("[.]");
+    let is_cut_at_hyphen =
+        previous.len() > 2 && previous.ends_with('-') && (is_url || word.trim_end_matches('.').contains('.'));
+    if is_cut_at_dot || is_cut_at_hyphen {
+        return true;
+    }
+
+    is_url && previous.len() >= 2 * WRAPPED_BYTES_MIN && word == first_cell && is_path_fragment(word)
+}
+
+fn is_path_fragment(word: &str) -> bool {
+    let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
+    (has_url_syntax || word.starts_with(char::is_lowercase))
+        && !word.ends_with(':')
+        && !ListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
+}
+
+/// Finds a row whose cell count differs from its header's, in a table where that could expose a victim or lose a label.
+pub(super) fn misaligned_row(text: &str) -> Option<&str> {
+    let mut width = None;
+    text.lines().find(|line| {
+        let cells = || line.split('\t').map(str::trim);
+        let has_value = || cells().any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
+        let meanings = || cells().filter_map(ColumnMeaning::of);
+        if line.contains('\t') && !has_value() {
+            if meanings().any(|meaning| matches!(meaning, ColumnMeaning::Victim | ColumnMeaning::Label)) {
+                width = Some(cells().count());
+            } else if meanings().nth(1).is_some() {
+                width = None;
+            }
+        }
+        width.is_some_and(|width| width != cells().count() && has_value())
+    })
+}

@@ -1,0 +1,277 @@
+//! The plain indicators of a STIX 1 package, with their TLP markings: values that are enough for a match by themselves.
+//!
+//! XPath is not evaluated. A marking restricts the whole package, unless it plainly covers only its own indicator.
+
+use std::collections::{HashMap, HashSet};
+
+use super::document::RecordTable;
+use super::xml::XmlElement;
+use crate::file_intake::list::cell::short;
+use crate::formats::extract::{TextFragment, TextLocation};
+use crate::formats::intake::IntakeError;
+use crate::formats::signs;
+use cresset_protocol::object::marking::Tlp;
+
+pub(super) const ROOT: &str = "STIX_Package";
+/// Maximum bytes visited through references, which can repeat an observable any number of times.
+const VISITED_BYTES_MAX: usize = 256 << 20;
+/// A CybOX object type, the path of a field in it, and the list's type for that field.
+const FIELDS: [(&str, &str, &str); 14] = [
+    ("AddressObjectType", "Address_Value", "indicator"),
+    ("DomainNameObjectType", "Value", "domain"),
+    ("HostnameObjectType", "Hostname_Value", "domain"),
+    ("URIObjectType", "Value", "url"),
+    ("LinkObjectType", "Value", "url"),
+    ("FileObjectType", "File_Name", "filename"),
+    ("MutexObjectType", "Name", "mutex"),
+    ("EmailMessageObjectType", "Header/From/Address_Value", "email"),
+    ("EmailMessageObjectType", "Header/Sender/Address_Value", "email"),
+    ("EmailMessageObjectType", "Header/Subject", "email-subject"),
+    ("SocketAddressObjectType", "IP_Address/Address_Value", "ip"),
+    ("NetworkConnectionObjectType", "Destination_Socket_Address/IP_Address/Address_Value", "ip"),
+    ("DNSQueryObjectType", "Question/QName/Value", "domain"),
+    ("DNSRecordObjectType", "Domain_Name/Value", "domain"),
+];
+
+/// Adds a reason to `holds` for a marking that is not TLP.
+pub(super) fn read(root: &XmlElement, holds: &mut Vec<String>) -> Result<RecordTable<7>, IntakeError> {
+    let mut package = Stix1PackageReader {
+        records: RecordTable::new(["type", "value", "comment", "tlp", "time", "valid_until", "to_ids"]),
+        by_id: root.descendants().filter_map(|element| Some((element.attribute("id")?, element))).collect(),
+        operands: HashSet::new(),
+        holds,
+        visited_bytes: 0,
+        used: HashSet::new(),
+    };
+    package.find_operands(root);
+    package.walk(root, None)?;
+    let objects = root.descendants().filter(|element| element.name == "Properties").count();
+    let left_out = objects.saturating_sub(package.used.len());
+    package.records.note_count("STIX observables that are not plain indicators, and not shared", left_out);
+    Ok(package.records)
+}
+
+struct Stix1PackageReader<'e> {
+    records: RecordTable<7>,
+    by_id: HashMap<&'e str, &'e XmlElement>,
+    /// Elements that are negated, or only a part of a composite indicator.
+    operands: HashSet<*const XmlElement>,
+    holds: &'e mut Vec<String>,
+    visited_bytes: usize,
+    /// The objects from which a value was extracted.
+    used: HashSet<*const XmlElement>,
+}
+
+impl<'e> Stix1PackageReader<'e> {
+    fn referenced(&self, element: &XmlElement) -> Option<&'e XmlElement> {
+        self.by_id.get(element.attribute("idref")?).copied()
+    }
+
+    fn find_operands(&mut self, root: &'e XmlElement) {
+        let is_expression = |element: &XmlElement| element.name == "Composite_Indicator_Expression";
+        let is_indicator = |element: &XmlElement| element.name == "Indicator";
+        let mut pending: Vec<&XmlElement> = root
+            .descendants()
+            .filter(|it| is_expression(it) && !it.is_disjunction() || is_indicator(it) && it.is_set("negate"))
+            .collect();
+        while let Some(element) = pending.pop() {
+            if self.operands.insert(element) {
+                pending.extend(element.children.iter().filter(|it| is_expression(it) || is_indicator(it)));
+                pending.extend(self.referenced(element));
+            }
+        }
+    }
+
+    /// Reads the markings, indicators and texts in an element. `inherited` is the label of the elements around it.
+    fn walk(&mut self, element: &'e XmlElement, inherited: Option<Tlp>) -> Result<(), IntakeError> {
+        let text = element.text.trim();
+        if !text.is_empty() {
+            self.records.metadata.push(TextFragment::property(&element.name, text));
+        }
+
+        // The header's markings are those of its package, so its children count as the package's own.
+        let header = element.children_named("STIX_Header").flat_map(|header| &header.children);
+        let content = element.children.iter().filter(|child| child.name != "STIX_Header");
+        let children: Vec<&XmlElement> = header.chain(content).collect();
+
+        let label = inherited.max(self.apply_markings(element, &children));
+        if element.name == "Indicator" && !self.operands.contains(&std::ptr::from_ref(element)) {
+            self.indicator(element, label)?;
+        }
+
+        for child in children {
+            match child.name.as_str() {
+                "Handling" if child.text.trim().is_empty() => {}
+                // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
+                "Properties" => {}
+                "Marking_Structure" => {
+                    let colour = self.structure_colour(child);
+                    self.restrict_package(colour);
+                }
+                _ => self.walk(child, label)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the markings among an element's children, and returns the strictest that covers the whole element.
+    fn apply_markings(&mut self, element: &XmlElement, children: &[&XmlElement]) -> Option<Tlp> {
+        let is_self_contained = element.name == "Indicator"
+            && element.attribute("idref").is_none()
+            && element.find("Composite_Indicator_Expression").is_none();
+        let markings = children.iter().filter(|child| child.name == "Handling").flat_map(|handling| &handling.children);
+
+        let mut label = None;
+        for marking in markings {
+            let Some(colour) = self.colour(marking) else { continue };
+
+            // An XPath says what the marking covers. It is not evaluated, only compared with the usual forms.
+            let path = marking.text_at("Controlled_Structure");
+            let is_local = selects(path, "../../../descendant-or-self::node()");
+            let covers_element = (is_local && !element.name.ends_with("Package"))
+                || selects(path, "../../../../descendant-or-self::node()")
+                || selects(path, "//node()");
+            if covers_element {
+                label = label.max(Some(colour));
+            }
+
+            // Unless a marking plainly covers only its own indicator, it applies to the whole package.
+            if covers_element && element.name == ROOT {
+                let package_label = TextFragment { place: TextLocation::Margin, text: colour.label().to_owned() };
+                self.records.metadata.push(package_label);
+            } else if !(is_local && is_self_contained) {
+                self.restrict_package(Some(colour));
+            }
+        }
+        label
+    }
+
+    fn restrict_package(&mut self, colour: Option<Tlp>) {
+        self.records.metadata.extend(colour.map(|colour| TextFragment::property("TLP", colour.label())));
+    }
+
+    fn colour(&mut self, marking: &XmlElement) -> Option<Tlp> {
+        if marking.find("Marking_Structure").is_none() {
+            return self.structure_colour(marking);
+        }
+        marking.children_named("Marking_Structure").filter_map(|structure| self.structure_colour(structure)).max()
+    }
+
+    fn structure_colour(&mut self, structure: &XmlElement) -> Option<Tlp> {
+        let stated = structure.descendants().find_map(|element| element.attribute("color"));
+        let text = structure.descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
+        let colour = signs::colour(stated.unwrap_or(&text));
+        if colour.is_none() || stated.is_some() && !structure.children.is_empty() {
+            let name = structure.attribute("color").or(structure.attribute("type")).unwrap_or(&structure.name);
+            let shown = short(if text.is_empty() { name } else { text.as_str() });
+            self.holds.push(format!("the STIX marking `{shown}` is not a TLP label"));
+            self.records.metadata.push(TextFragment::property("statement", &text));
+        }
+        colour
+    }
+
+    /// Adds a row for each value that is enough for a match of the indicator.
+    fn indicator(&mut self, indicator: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
+        // MISP writes the confidence `None` for an attribute that is not for detection.
+        let is_context = indicator.text_at("Confidence/Value") == "None"
+            || indicator.children_named("Type").any(|kind| kind.text.trim().eq_ignore_ascii_case("benign"));
+        let to_ids = if is_context { "false" } else { "" };
+        let tlp = label.map_or("", |label| label.label());
+        let title = indicator.text_at("Title");
+        let time = indicator.attribute("timestamp").unwrap_or_default();
+        let valid_until = indicator.text_at("Valid_Time_Position/End_Time");
+
+        // References can form a cycle, so each element is visited once.
+        let mut pending: Vec<&XmlElement> = indicator.children_named("Observable").collect();
+        let mut seen = HashSet::new();
+        while let Some(element) = pending.pop() {
+            if !seen.insert(std::ptr::from_ref(element)) {
+                continue;
+            }
+            self.visit(element)?;
+
+            // Negations and conjunctions are skipped, since their values do not match by themselves.
+            match element.name.as_str() {
+                _ if element.is_set("negate") => {}
+                "Observable" | "Object" => pending.extend(element.children.iter().chain(self.referenced(element))),
+                "Observable_Composition" if element.is_disjunction() => pending.extend(element.children.iter().rev()),
+                "Properties" => {
+                    element.descendants().try_for_each(|field| self.visit(field))?;
+                    for (kind, field) in sufficient_fields(element) {
+                        for value in exact_values(field) {
+                            self.used.insert(element);
+                            self.records.add([kind, value, title, tlp, time, valid_until, to_ids])?;
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn visit(&mut self, element: &XmlElement) -> Result<(), IntakeError> {
+        let attributes: usize = element.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
+        self.visited_bytes += size_of::<XmlElement>() + element.text.len() + attributes;
+        if self.visited_bytes > VISITED_BYTES_MAX {
+            let cause = format!("its references expand to more than {} MiB", VISITED_BYTES_MAX >> 20);
+            return Err(IntakeError::new(cause, "publish it in parts"));
+        }
+        Ok(())
+    }
+}
+
+/// Whether an XPath selects exactly these nodes, with or without their attributes.
+fn selects(path: &str, nodes: &str) -> bool {
+    let mut alternatives = path.split('|').map(str::trim);
+    let is_attributes = |it: &str| it.strip_suffix("/@*") == Some(nodes) || nodes == "//node()" && it == "//@*";
+    alternatives.next() == Some(nodes) && alternatives.all(is_attributes)
+}
+
+/// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
+fn sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
+    let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
+    if let Some(hashes) = object.find("Hashes")
+        && is_type("FileObjectType")
+    {
+        return find_file_hashes(hashes);
+    }
+
+    let mut conditions = object
+        .descendants()
+        .filter(|field| !field.text.trim().is_empty() || field.attribute("object_reference").is_some());
+    let is_mailbox = object.attribute("category") == Some("e-mail");
+    if conditions.nth(1).is_some() || is_mailbox && object.is_set("is_destination") || object.is_set("is_spoofed") {
+        return Vec::new();
+    }
+
+    let is_source_address = object.is_set("is_source") && !is_mailbox;
+    let fields = FIELDS.into_iter().filter(|(name, ..)| is_type(name));
+    fields
+        .filter_map(|(_, path, kind)| Some((if is_source_address { "ip-src" } else { kind }, object.find(path)?)))
+        .collect()
+}
+
+/// The hashes of a whole file. Others, such as an import hash, do not identify it.
+fn find_file_hashes(hashes: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
+    let is_of_file = |hash: &&XmlElement| {
+        let algorithm = hash.text_at("Type").to_ascii_uppercase();
+        ["", "MD5", "SSDEEP"].contains(&algorithm.as_str()) || algorithm.starts_with("SHA")
+    };
+    let fields = hashes.children.iter().filter(is_of_file).flat_map(|hash| &hash.children);
+    fields.filter(|field| field.name.ends_with("_Hash_Value")).map(|field| ("hash", field)).collect()
+}
+
+/// The values of which a field must equal one.
+fn exact_values(field: &XmlElement) -> impl Iterator<Item = &str> {
+    let delimiter = field.attribute("delimiter").filter(|it| !it.is_empty()).unwrap_or("##comma##");
+    let is_any = match field.attribute("apply_condition") {
+        None | Some("ANY") => true,
+        Some("ALL") => !field.text.contains(delimiter),
+        Some(_) => false,
+    };
+    let is_exact = is_any
+        && field.attribute("condition").is_none_or(|it| it.eq_ignore_ascii_case("Equals"))
+        && field.attribute("pattern_type").is_none();
+    field.text.split(delimiter).map(str::trim).filter(move |value| is_exact && !value.is_empty())
+}

@@ -1,0 +1,87 @@
+//! The body of a Word document as it is shown. Deleted, hidden and struck text is read only for labels.
+
+use super::document::DecodedFile;
+use super::xml::XmlElement;
+use crate::formats::extract::{CellSpan, ExtractionError, TableTextWriter, TextFragment};
+
+/// `metadata` has the texts of the document's other parts.
+pub(super) fn read(root: &XmlElement, metadata: Vec<TextFragment>) -> Result<DecodedFile, ExtractionError> {
+    let mut body = WordBody::default();
+    body.element(root)?;
+    let mut document = DecodedFile { metadata, ..DecodedFile::default() };
+    document.add_text("", body.grid.finish()?);
+    document.metadata.push(TextFragment::property("field codes", &body.field_codes));
+    document.add_hidden(body.hidden);
+    Ok(document)
+}
+
+#[derive(Default)]
+struct WordBody {
+    grid: TableTextWriter,
+    hidden: String,
+    field_codes: String,
+}
+
+impl WordBody {
+    /// Writes the text of a WordprocessingML element and its children, keeping what Word does not show apart.
+    fn element(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
+        let number = |path| element.find(path)?.attribute("val")?.parse::<usize>().ok();
+        let is_on = |path| element.find(path).is_some_and(|flag| flag.attribute("val").is_none() || flag.is_set("val"));
+
+        match element.name.as_str() {
+            // A text box floats, so its place in the text says nothing about what its label covers.
+            "del" | "moveFrom" | "txbxContent" => self.hide(element),
+            "r" if ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().any(is_on) => self.hide(element),
+            "instrText" => self.field_codes.push_str(&element.text),
+            "pPr" => {}
+
+            // The content of a run of text.
+            "t" => self.grid.text().push_str(&element.text),
+            "tab" => self.grid.text().push_str("  "),
+            "br" | "cr" => self.grid.text().push('\n'),
+            "noBreakHyphen" => self.grid.text().push('-'),
+
+            // Paragraphs, tables, rows and cells.
+            "p" => {
+                self.children(element)?;
+                self.grid.text().push('\n');
+                self.hidden.push('\n');
+            }
+            "tbl" => {
+                self.grid.begin_table()?;
+                self.children(element)?;
+                self.grid.end_table()?;
+            }
+            "tr" => {
+                // A row can begin after some empty columns.
+                if let Some(columns @ 1..) = number("trPr/gridBefore") {
+                    self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
+                }
+                self.children(element)?;
+                self.grid.end_row()?;
+            }
+            "tc" => {
+                let continues =
+                    element.find("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
+                self.grid.begin_cell(CellSpan { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
+                self.children(element)?;
+            }
+            _ => self.children(element)?,
+        }
+        Ok(())
+    }
+
+    fn children(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
+        element.children.iter().try_for_each(|child| self.element(child))
+    }
+
+    fn hide(&mut self, element: &XmlElement) {
+        for inner in element.descendants() {
+            match inner.name.as_str() {
+                "t" | "delText" => self.hidden.push_str(&inner.text),
+                "p" | "br" | "tab" => self.hidden.push('\n'),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! Recognises the type of one value of a list.
+
+use cresset_suffixes::PublicSuffixes;
+use psl::Psl;
+
+use super::hint::{TypeHint, is_in};
+use crate::formats::misp::server::indicator;
+use crate::values::observable::{DomainName, plain_value, refanged, unwrapped};
+
+const VALUE_BYTES_MAX: usize = 8 << 10;
+/// Minimum length of an ssdeep hash, so that a time such as `12:30:45` is not mistaken for one.
+const SSDEEP_BYTES_MIN: usize = 20;
+/// File extensions that are not top-level domains.
+const FILE_ENDINGS: &str = "7z a3x apk appx arm arm5 arm6 arm7 ashx asp aspx au3 bak bat bin cer cfg chm class cmd conf cpl \
+                            crt crx csv dat db deb dex dll dmg doc docm docx dot dotm drv dylib elf eml exe gif gz hta htm \
+                            html hwp ico img inf ini ipa iso jar jpeg jpg js jse json jsp ko lnk log lua m68k mips mpsl \
+                            msc msg msi msix ocx odt pdb pdf pem php pif pkg plist png ppam ppc ppt pptm pptx ps1 psm1 pyc \
+                            pyd rar rb reg rpm rtf scr sct sh4 sql svg swf sys tar tgz tmp txt url vba vbe vbs vhd vhdx war \
+                            wsf x64 x86 x86_64 xla xlam xll xls xlsb xlsm xlsx xml xsl xz yaml yml";
+/// File extensions that are also top-level domains.
+const AMBIGUOUS_ENDINGS: &str = "cab java md mov one py sh so zip";
+/// Top-level domains that are read as file extensions only among other file names.
+const RARE_ENDINGS: &str =
+    "ac ai am app as bz cat cc data do in inc la map mk ml mm mo ms pf pl pm ps pub rs run sc tf ws";
+/// Top-level names that the public suffix list does not have.
+const SPECIAL_DOMAINS: &str = "bazar bit example i2p invalid onion test";
+/// How antivirus products begin their names for malware.
+const MALWARE_CLASSES: &str = "adware backdoor downloader dropper exploit hacktool heur mal msil osx ransom riskware rootkit \
+                               spyware troj trojan virus w32 win win32 win64 worm";
+/// Types that only give context, or whose values also occur on clean systems.
+const NOT_FOR_DETECTION: [&str; 9] =
+    ["AS", "vulnerability", "link", "comment", "text", "other", "filename", "datetime", "port"];
+
+/// Why a value's inferred type is uncertain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TypeAmbiguity {
+    FileOrDomain,
+    PackageOrDomain,
+    LinkOrIndicator,
+    ContactOrIndicator,
+    InSignature,
+    NotDefanged,
+    ConditionalRule,
+}
+
+impl TypeAmbiguity {
+    pub(super) const fn explain(self) -> &'static str {
+        match self {
+            Self::FileOrDomain => "was read as a file name, but could be a domain",
+            Self::PackageOrDomain => "was read as the id of an app, but could be a domain",
+            Self::LinkOrIndicator => "was read as a link to a report, but could be an indicator",
+            Self::ContactOrIndicator => "was read as a contact address, but could be an indicator",
+            Self::InSignature => "was read as part of a mail's signature",
+            Self::NotDefanged => "is not defanged like the other values, so it may be harmless",
+            Self::ConditionalRule => "blocks its host only under a condition",
+        }
+    }
+
+    /// How the publisher can mark the value as an indicator.
+    pub(super) const fn remedy(self) -> &'static str {
+        match self {
+            Self::InSignature => "put it under a heading such as `Indicators:`",
+            Self::ConditionalRule => "remove the rule's options",
+            _ => "defang it or name its type",
+        }
+    }
+}
+
+/// A value with its MISP type.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ListValue {
+    pub(super) type_name: &'static str,
+    pub(super) value: String,
+    pub(super) is_defanged: bool,
+    /// Whether a header, a heading or a prefix says that it is an indicator.
+    pub(super) is_announced: bool,
+    pub(super) doubt: Option<TypeAmbiguity>,
+    /// Whether the type (host or app id) was inferred from syntax alone, so that it could also be a file name.
+    pub(super) could_be_file: bool,
+    /// Whether a heading such as `C2 servers` attributes the value to the attacker without naming a type.
+    pub(super) has_hostile_heading: bool,
+    /// Whether a reviewer has to say if it is an attacker's or a victim's.
+    pub(super) has_unknown_role: bool,
+}
+
+impl ListValue {
+    pub(super) fn new(type_name: &'static str, value: String) -> Self {
+        Self { type_name, value, ..Self::default() }
+    }
+
+    /// Infers a word's type from its syntax. `hint` chooses among the possible types.
+    pub(super) fn of(word: &str, hint: TypeHint) -> Option<Self> {
+        let word = unwrapped(word);
+        if word.len() < 3 || word.len() > VALUE_BYTES_MAX {
+            return None;
+        }
+        if let Some(type_name) = token_type(word, hint) {
+            return Some(Self::new(type_name, word.to_owned()));
+        }
+
+        let plain = refanged(word);
+        let is_defanged = plain != word;
+        let (wildcard, name) = plain.strip_prefix("*.").map_or(("", &*plain), |name| ("*.", name));
+        let entry = match DomainName::read(name) {
+            Some(domain) if !wildcard.is_empty() => {
+                Self::of_name(name, &domain, hint, is_defanged).filter(Self::is_host)?;
+                Self::new("hostname", format!("*.{domain}"))
+            }
+            Some(domain) => Self::of_name(name, &domain, hint, is_defanged)?,
+            None => Self::of_other(&plain, hint, is_defanged)?,
+        };
+        Some(Self { is_defanged, ..entry })
+    }
+
+    /// Reads text whose type only `hint` can supply, such as a mutex, a path or a malware name.
+    pub(super) fn of_text(text: &str, hint: TypeHint) -> Option<Self> {
+        let text = text.trim().trim_matches('`').trim();
+        let (type_name, value) = match hint {
+            _ if text.is_empty() || text.len() > VALUE_BYTES_MAX => return None,
+            TypeHint::File if text.contains(['.', '/', '\\']) || !text.contains(' ') => ("filename", text.to_owned()),
+            TypeHint::Name => ("text", text.to_owned()),
+            TypeHint::Url if text.starts_with('/') => ("uri", text.to_owned()),
+            TypeHint::Type(name) if takes_text(name) => (name, plain_value(name, text)?),
+            TypeHint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refanged(text))?.to_string()),
+            _ => return None,
+        };
+        Some(Self::new(type_name, value))
+    }
+
+    /// Decides whether a dotted name is a host, a file, an app's id or a malware name. `written` is its original
+    /// spelling.
+    fn of_name(written: &str, name: &DomainName, hint: TypeHint, is_defanged: bool) -> Option<Self> {
+        let labels: Vec<&str> = name.as_str().split('.').collect();
+        let first = *labels.first()?;
+        let ending = *labels.last()?;
+
+        let suffix = PublicSuffixes.suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
+        let is_public = suffix.is_some() || is_in(SPECIAL_DOMAINS, ending);
+        let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
+        let is_registered = labels.len() == 2
+            || (labels.len() == suffix_labels + 1
+                && suffix.is_some_and(|suffix| suffix.typ() == Some(psl::Type::Icann)));
+        let as_host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
+        let as_type = |type_name| Self::new(type_name, written.to_owned());
+
+        // Some top-level domains are also file extensions: often, like `.zip`, or rarely, like `.pl`.
+        let has_file_shape = suffix_labels == 1 && first != "www" && !is_defanged;
+        let has_ambiguous_ending = is_in(AMBIGUOUS_ENDINGS, ending);
+        let could_be_file = is_in(RARE_ENDINGS, ending) && has_file_shape;
+
+        // An unmistakable extension decides first, and then the context.
+        if is_in(FILE_ENDINGS, ending) {
+            return Some(as_type("filename"));
+        }
+        let expects_host = (is_defanged && hint != TypeHint::File) || matches!(hint, TypeHint::Host | TypeHint::Url);
+        if is_public && expects_host {
+            return Some(as_host());
+        }
+        if hint == TypeHint::File && (!is_public || could_be_file || has_ambiguous_ending) {
+            return Some(as_type("filename"));
+        }
+        if hint == TypeHint::Type("mobile-application-id") {
+            return Some(as_type("mobile-application-id"));
+        }
+
+        // Otherwise go by the form: `com.example.app`, `Trojan.Agent`, `invoice.zip`.
+        let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
+        if is_package && !is_defanged {
+            let doubt = if is_public { Some(TypeAmbiguity::PackageOrDomain) } else { None };
+            Some(Self { could_be_file: true, doubt, ..as_type("mobile-application-id") })
+        } else if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) {
+            Some(as_type("text"))
+        } else if !is_public {
+            None
+        } else if has_ambiguous_ending && has_file_shape {
+            Some(Self { doubt: Some(TypeAmbiguity::FileOrDomain), ..as_type("filename") })
+        } else {
+            Some(Self { could_be_file, ..as_host() })
+        }
+    }
+
+    /// Recognises a value that is not a dotted name, such as an address, a URL, a mailbox or a hash.
+    fn of_other(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
+        let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
+        let found = indicator(titled_link.unwrap_or(text))?;
+
+        let type_name = match (found.type_name, hint) {
+            // Host and file names count only if they parse as dotted names.
+            ("filename" | "domain" | "hostname", _) => return None,
+            ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
+            ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
+            // Windows writes `https://+/path` for where a server listens.
+            ("url", _) if text.contains("://+") || text.contains("://*") => return None,
+            ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
+
+            // The context makes the type more specific.
+            ("url", _) if !is_defanged && (hint == TypeHint::Reference || titled_link.is_some()) => "link",
+            ("ip-dst", TypeHint::Type("ip-src")) => "ip-src",
+            ("ip-dst|port", TypeHint::Type("ip-src" | "ip-src|port")) => "ip-src|port",
+            ("email-src", TypeHint::Type(name)) if name.contains("email") => name,
+            ("md5", TypeHint::Certificate) => "x509-fingerprint-md5",
+            ("sha1", TypeHint::Certificate) => "x509-fingerprint-sha1",
+            ("sha256", TypeHint::Certificate) => "x509-fingerprint-sha256",
+            ("md5", TypeHint::Type(name)) if name.ends_with("-md5") || name == "imphash" => name,
+            ("sha256", TypeHint::Type("authentihash")) => "authentihash",
+            (name, _) => name,
+        };
+        Some(Self::new(type_name, found.value))
+    }
+
+    /// Whether the value is an indicator in any context: a hash, or a value that its author defanged.
+    pub(super) fn is_evident(&self) -> bool {
+        self.is_defanged || self.is_digest()
+    }
+
+    pub(super) fn is_digest(&self) -> bool {
+        self.value.len() >= 32 && self.value.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+
+    pub(super) fn is_host(&self) -> bool {
+        matches!(self.type_name, "domain" | "hostname")
+    }
+
+    pub(super) fn is_address(&self) -> bool {
+        self.type_name.starts_with("ip-")
+    }
+
+    /// Whether it names a machine, a page or a mailbox.
+    pub(super) fn is_network(&self) -> bool {
+        self.is_host() || self.is_address() || matches!(self.type_name, "url" | "email-src")
+    }
+
+    pub(super) fn is_for_detection(&self) -> bool {
+        self.doubt.is_none() && !NOT_FOR_DETECTION.contains(&self.type_name) && !self.is_victim()
+    }
+
+    pub(super) fn is_victim(&self) -> bool {
+        self.type_name.starts_with("target-")
+    }
+
+    /// Retypes the value as victim data. Hashes identify nobody, and are unchanged.
+    pub(super) fn of_victim(self) -> Self {
+        let type_name = match self.type_name {
+            _ if self.is_victim() || self.is_digest() => return self,
+            "vulnerability" => return self,
+            name if name.contains("email") => "target-email",
+            "url" | "link" => "target-external",
+            "text" | "AS" => "target-org",
+            _ => "target-machine",
+        };
+        Self { type_name, doubt: None, could_be_file: false, has_unknown_role: false, ..self }
+    }
+}
+
+/// The URL of an AsciiDoc link, which is written `https://host/path[title]`.
+fn strip_link_title(text: &str) -> Option<&str> {
+    let (url, title) = text.split_once('[')?;
+    let is_plain_url = url.contains("://") && url.contains('.') && !url.contains('?');
+    let ends_with_title = title.find(']').is_none_or(|end| end + 1 == title.len());
+    (is_plain_url && ends_with_title).then_some(url)
+}
+
+/// Whether a hosts file would use this address to block a name.
+pub(super) fn is_sink(address: std::net::IpAddr) -> bool {
+    address.is_unspecified()
+        || address.is_loopback()
+        || address.is_multicast()
+        || address == std::net::Ipv4Addr::BROADCAST
+}
+
+/// Whether the values of a MISP type are free text, or several values in one.
+pub(super) fn takes_text(type_name: &str) -> bool {
+    let is_checked = ["ip-src", "ip-dst", "email", "email-src", "email-dst", "vulnerability", "AS", "imphash"];
+    !is_checked.contains(&type_name) && !type_name.ends_with("-md5")
+}
+
+/// `evil.example/a` is a URL, and `Trojan.Agent/Gen` is not.
+fn begins_with_host(text: &str, is_defanged: bool) -> bool {
+    let host = text.split(['/', '?']).next().unwrap_or_default();
+    let hint = if is_defanged { TypeHint::Host } else { TypeHint::Any };
+    DomainName::read(host)
+        .is_none_or(|name| ListValue::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
+}
+
+/// Recognises single-token values: JARM fingerprints, wallet addresses and browser extension ids.
+fn token_type(word: &str, hint: TypeHint) -> Option<&'static str> {
+    let all = |is: fn(u8) -> bool| word.bytes().all(is);
+    let is_base58 = || all(|c| c.is_ascii_alphanumeric() && !b"0OIl".contains(&c));
+    let is_hex = all(|c| c.is_ascii_hexdigit());
+    Some(match (word.len(), word.as_bytes()) {
+        (62, _) if is_hex && hint == TypeHint::Type("jarm-fingerprint") => "jarm-fingerprint",
+        _ if is_hex => return None,
+        (33..=34, [b'1' | b'3', ..]) if is_base58() => "btc",
+        (42 | 62, [b'b', b'c', b'1', ..]) if all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()) => "btc",
+        (95, [b'4' | b'8', ..]) if is_base58() => "xmr",
+        (32, _) if all(|c| (b'a'..=b'p').contains(&c)) => "chrome-extension-id",
+        _ => return None,
+    })
+}

@@ -1,0 +1,466 @@
+//! Collects the values of a list, determines the scope of each label, and writes a MISP event.
+
+use std::collections::HashMap;
+use std::mem::take;
+
+use cresset_protocol::object::marking::Pap;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::attribute::{ListAttributeJson, PendingAttribute, ValueDates};
+use super::entry::{ListValue, TypeAmbiguity};
+use super::labels::{ListLabels, Tag};
+use super::layout::LineOutcome;
+use super::links::{LinkStatistics, could_be_contact};
+use super::neighbours::{self, DefangStatistics, TextKind};
+use super::report::{LineLocation, ListReport, NoteKind};
+use crate::formats::feed::FeedHeader;
+use crate::formats::intake::IntakeError;
+use crate::formats::signs::{self, RestrictionSigns};
+
+/// Maximum indicators per list. Each uses up to eight of an object's limited number of JSON values.
+const ENTRIES_MAX: usize = 500_000;
+/// Maximum total size of values and comments. A row's comment is repeated for each of its values.
+const TEXT_BYTES_MAX: usize = 128 << 20;
+/// Maximum addresses and links expected in a mail signature.
+const CONTACTS_MAX: usize = 3;
+const BENIGN: &str = "marked as harmless in the source";
+
+#[derive(Default)]
+pub(super) struct ParsedRow {
+    pub(super) entries: Vec<ListValue>,
+    pub(super) comment: String,
+    pub(super) comment_signs: RestrictionSigns,
+    /// The restriction hints in the row's unshared text.
+    pub(super) signs: RestrictionSigns,
+    pub(super) distribution: Option<u8>,
+    pub(super) to_ids: Option<bool>,
+    pub(super) is_benign: bool,
+    pub(super) first_seen: Option<Timestamp>,
+    pub(super) last_seen: Option<Timestamp>,
+    pub(super) valid_until: Option<Timestamp>,
+    /// A date that is not said to be the first or the last sighting.
+    pub(super) date: Option<Timestamp>,
+    /// Text that is not shared, and that a person has to read.
+    pub(super) unread: Vec<String>,
+}
+
+impl ParsedRow {
+    pub(super) fn mark_as_victims(&mut self) {
+        self.entries = take(&mut self.entries).into_iter().map(ListValue::of_victim).collect();
+    }
+
+    /// The dates of the row's values. `date_above` is that of a date line above the row.
+    fn resolve_dates(&self, date_above: Option<Timestamp>) -> ValueDates {
+        let Self { first_seen, valid_until, .. } = *self;
+        let observed = if self.date.is_some() { self.date.max(first_seen) } else { None };
+
+        // A value ages from `last_seen`. MISP has no expiry field, and its own STIX import also stores the expiry there.
+        let last_seen = self.last_seen.or(observed).or(valid_until).or(first_seen).or(date_above);
+        match (first_seen, last_seen) {
+            (Some(first), Some(last)) if first > last => ValueDates { first_seen: None, last_seen: None, valid_until },
+            _ => ValueDates { first_seen, last_seen, valid_until },
+        }
+    }
+}
+
+/// The scope of a label that appears between values. It always covers the values below it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LabelScope {
+    /// Only the values below: the label is in a section title.
+    Section,
+    /// Also the values above, unless the list starts with a label, which shows that its labels precede their values.
+    Open,
+    /// Like `Open`, but always includes the values of its own paragraph.
+    Paragraph,
+    /// The whole list.
+    List,
+}
+
+/// Restrictions that only contact details have followed so far.
+#[derive(Default)]
+struct PossibleFooter {
+    restrictions: ListLabels,
+    contacts: usize,
+}
+
+/// The values since the last blank line, and the restrictions below them.
+#[derive(Default)]
+struct Paragraph {
+    positions: Vec<usize>,
+    restrictions: ListLabels,
+}
+
+#[derive(Default)]
+pub(super) struct ListEventBuilder {
+    pub(super) report: ListReport,
+    /// Set if the list is an edition of a feed.
+    pub(super) feed: Option<FeedHeader>,
+    /// The PAP of a list that states none.
+    pub(super) default_pap: Option<Pap>,
+    /// The kind of text that surrounds the values of the current sheet.
+    pub(super) kind: TextKind,
+    /// The attributes of each earlier text or sheet.
+    sheets: Vec<(std::ops::Range<usize>, TextKind)>,
+    /// The date above the current line, and the number of attributes before it.
+    date: Option<(Timestamp, usize)>,
+    /// The first attribute to which a trailing date line can apply.
+    record_start: usize,
+    has_values: bool,
+    /// Whether the current sheet follows another one and has had no value yet.
+    is_above_sheet: bool,
+    repeated: usize,
+    text_bytes: usize,
+    whole: ListLabels,
+    /// Whether a TLP label precedes the first value.
+    begins_with_label: bool,
+    /// The strictest of the labels between the values so far.
+    section: ListLabels,
+    /// The labels since the last value. If none follows, they are a footer.
+    pending: ListLabels,
+    footer: PossibleFooter,
+    paragraph: Paragraph,
+    attributes: Vec<PendingAttribute>,
+    positions: HashMap<(&'static str, String), usize>,
+    /// The restrictions of values in hidden rows.
+    hidden: HashMap<(&'static str, String), ListLabels>,
+}
+
+/// The state saved while a nested file is read.
+pub(super) struct OuterFileState {
+    whole: ListLabels,
+    has_values: bool,
+    attributes: usize,
+}
+
+impl ListEventBuilder {
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_values
+    }
+
+    /// Whether any value is clearly an indicator, unlike a link or name, which ordinary prose can also have on its own line.
+    pub(super) fn has_evident_value(&self) -> bool {
+        let is_evident = |entry: &ListValue| {
+            entry.is_evident() || entry.type_name.starts_with("ip-") || entry.is_announced && entry.type_name != "link"
+        };
+        self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
+    }
+
+    /// Applies labels to the whole list, such as those of a page footer.
+    pub(super) fn label_all(&mut self, labels: ListLabels) {
+        self.whole.add(labels);
+    }
+
+    /// Begins an attachment or archive member, which is read like a separate list.
+    pub(super) fn begin_file(&mut self) -> OuterFileState {
+        self.begins_with_label = false;
+        OuterFileState {
+            whole: take(&mut self.whole),
+            has_values: take(&mut self.has_values),
+            attributes: self.attributes.len(),
+        }
+    }
+
+    /// Ends a nested file. Its restrictions cover the whole list, as a cover letter's would; its permissions only its values.
+    pub(super) fn end_file(&mut self, outer: OuterFileState) {
+        let own = std::mem::replace(&mut self.whole, outer.whole);
+        self.whole.add(own.restrictions());
+        self.has_values |= outer.has_values;
+        self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.add(own.permissions()));
+    }
+
+    /// Applies the labels of a line without values.
+    pub(super) fn heading(&mut self, labels: ListLabels, scope: LabelScope) {
+        if self.is_empty() {
+            self.begins_with_label |= labels.label().is_some();
+            return self.whole.add(labels);
+        }
+        if labels.is_empty() {
+            return;
+        }
+
+        self.pending.add(labels);
+        let scope = if self.is_above_sheet && scope != LabelScope::List { LabelScope::Section } else { scope };
+        let restrictions = labels.restrictions();
+        self.footer.restrictions.add(restrictions);
+        self.footer.contacts = 0;
+
+        if scope == LabelScope::List || scope != LabelScope::Section && !self.begins_with_label {
+            self.whole.add(restrictions);
+        } else if scope == LabelScope::Paragraph {
+            self.paragraph.restrictions.add(restrictions);
+        }
+    }
+
+    /// Handles a date line. Directly below values it applies to them, unless this text puts dates above their values.
+    pub(super) fn date(&mut self, time: Timestamp, follows_value: bool) {
+        if follows_value && self.date.is_none() {
+            self.date_from(self.record_start, time);
+            self.record_start = self.attributes.len();
+        } else {
+            self.date = Some((time, self.attributes.len()));
+        }
+    }
+
+    fn date_from(&mut self, start: usize, time: Timestamp) {
+        for attribute in self.attributes.iter_mut().skip(start) {
+            attribute.dates.last_seen.get_or_insert(time);
+        }
+    }
+
+    /// Adds the values of a row under the labels that apply to it, and records its outcome in the report.
+    pub(super) fn add(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
+        self.has_values = true;
+        self.is_above_sheet = false;
+        self.section.add(take(&mut self.pending));
+
+        // Restrictions above this row can be a footer only while no more than a few contact details follow them.
+        self.footer.contacts += row.entries.len();
+        let has_only_contacts = self.footer.contacts <= CONTACTS_MAX && row.entries.iter().all(could_be_contact);
+        if self.footer.restrictions.is_empty() || !has_only_contacts {
+            self.footer = PossibleFooter::default();
+        }
+
+        let labels = self.labels_of(&row);
+        let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
+        let report_index = self.report.line(line, outcome(&row.entries, to_ids), labels);
+        self.report_review_reasons(line, &row, labels);
+        self.insert(ParsedRow { to_ids, ..row }, labels, report_index)
+    }
+
+    fn report_review_reasons(&mut self, line: LineLocation, row: &ParsedRow, labels: ListLabels) {
+        for text in &row.unread {
+            self.report.unread_cell(line, text);
+        }
+        if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
+            let what = "does not say whether its host is an attacker or a victim, so it waits for review";
+            self.report.note(NoteKind::UnknownRole, line, what, &entry.value);
+        }
+
+        let has_own_restriction = labels.holds(self.whole) && !self.section.holds(self.whole);
+        if has_own_restriction && let Some(entry) = row.entries.first() {
+            let what = "may have a restriction, so it waits for review";
+            self.report.note(NoteKind::Restriction, line, what, &entry.value);
+        }
+    }
+
+    /// Adds victims named in prose, so that the detectors also find them in comments.
+    pub(super) fn add_victims(&mut self, entries: Vec<ListValue>) -> Result<(), IntakeError> {
+        self.insert(ParsedRow { entries, ..ParsedRow::default() }, self.section, usize::MAX)
+    }
+
+    /// Handles a hidden row. Its values are not shared, but its labels apply if a visible row repeats them.
+    pub(super) fn add_hidden(&mut self, row: ParsedRow) -> Result<(), IntakeError> {
+        let mut labels = self.labels_of(&row);
+        labels.add(row.comment_signs);
+        let (victims, others): (Vec<_>, Vec<_>) = row.entries.into_iter().partition(ListValue::is_victim);
+        let restrictions = labels.restrictions();
+        if !restrictions.is_empty() {
+            for entry in others {
+                self.hidden.entry((entry.type_name, entry.value)).or_default().add(restrictions);
+            }
+        }
+        self.add_victims(victims)
+    }
+
+    fn labels_of(&mut self, row: &ParsedRow) -> ListLabels {
+        let mut labels = self.section;
+        labels.add(row.signs);
+        // The hub later scans shared comments for phrases such as "do not share", so record only those that it would miss.
+        let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
+        labels.add(RestrictionSigns { suspected, ..row.comment_signs });
+        labels.distribution = row.distribution;
+        for signs in [row.signs, row.comment_signs].into_iter().filter(|signs| signs.is_about_document) {
+            self.whole.add(ListLabels::from(signs).restrictions());
+        }
+        labels
+    }
+
+    /// Adds an attribute for each new value of a row. A repeated value is merged into its first occurrence.
+    fn insert(&mut self, row: ParsedRow, labels: ListLabels, report_index: usize) -> Result<(), IntakeError> {
+        let to_ids = row.to_ids;
+        let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
+        let dates = row.resolve_dates(self.date.map(|(time, _)| time));
+
+        for entry in row.entries {
+            let position =
+                *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
+            self.paragraph.positions.push(position);
+
+            if let Some(earlier) = self.attributes.get_mut(position) {
+                earlier.labels.add(labels);
+                earlier.labels.add(row.comment_signs);
+                earlier.merge_duplicate(&entry, to_ids, dates);
+                // The choice among a value's comments must not depend on the order of an edition's lines. Taking the shorter one
+                // keeps the text within its limit.
+                if self.feed.is_some() {
+                    earlier.keep_shorter_comment(comment);
+                }
+                self.repeated += 1;
+                continue;
+            }
+
+            self.text_bytes += entry.value.len() + comment.len();
+            if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
+                let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
+                return Err(IntakeError::more_than(ENTRIES_MAX, &unit));
+            }
+            let comment = comment.to_owned();
+            self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });
+        }
+        Ok(())
+    }
+
+    /// Marks the most recent hash as not for detection, because a description below it says that the file is harmless.
+    pub(super) fn mark_last_digest_benign(&mut self) {
+        let is_digest = |at: &&usize| self.attributes.get(**at).is_some_and(|it| it.entry.is_digest());
+        let digest = self.paragraph.positions.iter().rev().take(CONTACTS_MAX + 2).find(is_digest).copied();
+        if let Some(attribute) = digest.and_then(|at| self.attributes.get_mut(at)) {
+            attribute.to_ids = Some(false);
+            self.report.correct(attribute.report_index, LineOutcome::Context);
+        }
+    }
+
+    pub(super) fn end_paragraph(&mut self) {
+        let Paragraph { positions, restrictions } = take(&mut self.paragraph);
+        let are_files = neighbours::are_files(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
+        for at in positions {
+            let Some(attribute) = self.attributes.get_mut(at) else { continue };
+            attribute.labels.add(restrictions);
+            if are_files && attribute.entry.could_be_file {
+                attribute.entry.doubt = Some(TypeAmbiguity::FileOrDomain);
+            }
+        }
+        self.record_start = self.attributes.len();
+    }
+
+    /// Ends a text or a sheet. Its footer counts for the whole list.
+    pub(super) fn end_sheet(&mut self) {
+        self.end_paragraph();
+        let sheet = self.sheets.last().map_or(0, |(earlier, _)| earlier.end)..self.attributes.len();
+        if let Some((in_footer, _)) = self.date.take().filter(|(_, position)| *position == sheet.end) {
+            self.date_from(sheet.start, in_footer);
+        }
+
+        self.sheets.push((sheet, take(&mut self.kind)));
+        self.whole.add(take(&mut self.pending));
+        self.whole.add(take(&mut self.footer).restrictions);
+        self.section = ListLabels::default();
+        self.is_above_sheet = true;
+    }
+
+    /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
+    pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
+        self.apply_hidden_labels();
+        self.settle_doubts();
+
+        if self.feed.is_some() {
+            // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
+            // also change the unit in every edition.
+            for attribute in &mut self.attributes {
+                attribute.dates.last_seen = None;
+            }
+        } else {
+            let undated = self.attributes.iter().filter(|attribute| attribute.dates.last_seen.is_none());
+            self.report.undated = undated.filter(|attribute| attribute.is_for_detection()).count();
+        }
+
+        // If every value has a label, the list gets the least restrictive one.
+        let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
+        self.whole.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
+        let labels = self.whole.or_pap(self.default_pap);
+
+        if labels.is_strict()
+            && let Some(summary) = labels.describe()
+        {
+            self.report.notes.push(format!("the whole list is restricted: {summary}"));
+        }
+        if self.repeated > 0 {
+            self.report.notes.push(format!("repeated indicators, each shared once: {}", self.repeated));
+        }
+
+        let event = ListEventJson {
+            feed: self.feed,
+            info: title,
+            published: true,
+            tags: labels.tags(None),
+            attributes: self.attributes.into_iter().map(|attribute| attribute.into_json(labels)).collect(),
+        };
+        (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
+    }
+
+    /// Applies the restrictions of hidden rows to the visible rows with the same values.
+    fn apply_hidden_labels(&mut self) {
+        for (key, labels) in &self.hidden {
+            if let Some(position) = self.positions.get(key)
+                && let Some(attribute) = self.attributes.get_mut(*position)
+            {
+                attribute.labels.add(*labels);
+            }
+        }
+    }
+
+    /// Separates links and contacts from indicators, and reports every ambiguous value.
+    fn settle_doubts(&mut self) {
+        let links = LinkStatistics::of(self.attributes.iter().map(|attribute| &attribute.entry));
+        for (position, PendingAttribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
+            entry.doubt = entry.doubt.or_else(|| links.doubt(position, entry));
+        }
+
+        // Where an author defangs indicators, a value that is not defanged may be harmless.
+        for (sheet, kind) in take(&mut self.sheets) {
+            let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
+            let defanging = DefangStatistics::of(attributes.iter().map(|attribute| &attribute.entry));
+            for attribute in attributes {
+                if attribute.to_ids.is_none() && defanging.excludes(&attribute.entry, kind) {
+                    attribute.entry.doubt = Some(TypeAmbiguity::NotDefanged);
+                }
+            }
+        }
+
+        // Give each ambiguous value its harmless type, and tell the publisher how to correct that.
+        for PendingAttribute { entry, report_index, .. } in &mut self.attributes {
+            let Some(doubt) = entry.doubt else { continue };
+            match doubt {
+                TypeAmbiguity::LinkOrIndicator => entry.type_name = "link",
+                TypeAmbiguity::FileOrDomain => entry.type_name = "filename",
+                _ => {}
+            }
+            let line = self.report.correct(*report_index, LineOutcome::Ambiguous);
+            let what = format!("{}; to have it detected, {}", doubt.explain(), doubt.remedy());
+            self.report.note(NoteKind::Ambiguous, line, &what, &entry.value);
+        }
+    }
+}
+
+fn outcome(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
+    let classify = |entry: &ListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
+        _ if entry.is_victim() => LineOutcome::Victim,
+        true => LineOutcome::Indicator,
+        false => LineOutcome::Context,
+    };
+    entries.iter().map(classify).min().unwrap_or(LineOutcome::NotUnderstood)
+}
+
+#[derive(Serialize)]
+struct ListEventJson<'t> {
+    #[serde(rename = "#feed", skip_serializing_if = "Option::is_none")]
+    feed: Option<FeedHeader>,
+    info: &'t str,
+    published: bool,
+    #[serde(rename = "Tag", skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<Tag>,
+    #[serde(rename = "Attribute")]
+    attributes: Vec<ListAttributeJson>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_without_values_is_a_valid_event() {
+        let (event, _) = ListEventBuilder::default().finish("empty");
+        assert_eq!(crate::formats::misp::intake::check(&event), Ok(1));
+    }
+}

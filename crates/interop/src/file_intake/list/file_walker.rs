@@ -1,0 +1,210 @@
+//! Feeds a decoded file's texts to the line reader, and applies the labels in its metadata.
+
+use std::collections::HashSet;
+
+use super::cell::short;
+use super::decode::{DecodedFile, ListFileKind};
+use super::hint::{names_others_machines, words};
+use super::labels::{ListLabels, in_prose};
+use super::neighbours::TextKind;
+use super::reader::ListReader;
+use super::workbook::Sheet;
+use crate::formats::extract::{TextFragment, TextLocation};
+use crate::formats::intake::IntakeError;
+use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::labelling::printable;
+
+/// A sheet name that makes the line reader treat all values as victims.
+const VICTIMS: &str = "victims";
+
+/// Reads a document and its nested files, and returns all their text.
+pub(super) fn read(
+    document: &DecodedFile,
+    file_name: &str,
+    reader: &mut ListReader<'_>,
+) -> Result<String, IntakeError> {
+    let mut walk = DecodedFileWalker { reader, text: String::new(), has_named_restriction: false };
+    walk.document(document, file_name, false)?;
+    Ok(walk.text)
+}
+
+fn names_victims(title: &str) -> bool {
+    title.split([':', ']']).any(|part| signs::names_victim(part) || names_others_machines(&words(part)))
+}
+
+/// Whether a subject, a page header, a text box or the title of a package says that the document lists victims.
+fn has_title_of_victims(document: &DecodedFile) -> bool {
+    let is_title = |piece: &&TextFragment| matches!(&piece.place, TextLocation::Property(name) if name == "Title");
+    let is_heading = |piece: &TextFragment| {
+        matches!(piece.place, TextLocation::Margin | TextLocation::Comment)
+            && piece.text.lines().any(signs::names_victim)
+    };
+    names_victims(&document.subject)
+        || document.metadata.iter().find(is_title).is_some_and(|title| names_victims(&title.text))
+        || document.kind != ListFileKind::Mail && document.metadata.iter().any(is_heading)
+}
+
+/// Whether a mail announces victims, or forwards a message about them. Any of its attachments may be that list.
+fn introduces_victims(mail: &DecodedFile) -> bool {
+    let mut lines = mail.sheets.iter().flat_map(|sheet| sheet.text.lines());
+    mail.kind == ListFileKind::Mail
+        && (lines.any(|line| line.trim_end().ends_with(':') && names_victims(line))
+            || mail.children.iter().any(|message| names_victims(&message.subject)))
+}
+
+struct DecodedFileWalker<'r, 'c> {
+    reader: &'r mut ListReader<'c>,
+    text: String,
+    has_named_restriction: bool,
+}
+
+impl DecodedFileWalker<'_, '_> {
+    /// Reads a file's name, metadata and sheets, and then the files in it.
+    ///
+    /// `is_of_victims` says that a mail or an archive around it is about victims.
+    fn document(&mut self, document: &DecodedFile, path: &str, is_of_victims: bool) -> Result<(), IntakeError> {
+        let path = path.rsplit_once('.').map_or(path, |(stem, _)| stem);
+        let name = path.rsplit('/').next().unwrap_or(path);
+        let is_plain_file =
+            document.name.is_empty() && document.children.is_empty() && document.kind == ListFileKind::Text;
+
+        let is_of_victims = is_of_victims
+            || !is_plain_file && path.split('/').any(signs::names_victim)
+            || path.replace('_', " ").split('/').any(|name| names_others_machines(&words(name)))
+            || has_title_of_victims(document);
+
+        // A folder or file name such as `TLP_RED` restricts the whole list.
+        if !is_plain_file {
+            for component in path.replace('_', " ").split('/') {
+                self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
+            }
+        }
+        self.metadata(document);
+        for sheet in &document.sheets {
+            self.read_sheet(document, sheet, name, is_of_victims)?;
+        }
+
+        let children_are_of_victims = is_of_victims || introduces_victims(document);
+        for child in &document.children {
+            let outer = self.reader.event.begin_file();
+            self.document(child, &child.name, children_are_of_victims).map_err(|mut error| {
+                error.cause = format!("`{}`: {}", short(&child.name), error.cause);
+                error
+            })?;
+            self.reader.event.end_file(outer);
+        }
+        Ok(())
+    }
+
+    /// Passes one text or sheet of a file to the line reader, with the sheet's or the file's name as its first heading.
+    fn read_sheet(
+        &mut self,
+        document: &DecodedFile,
+        sheet: &Sheet,
+        file_name: &str,
+        is_of_victims: bool,
+    ) -> Result<(), IntakeError> {
+        let event = &mut self.reader.event;
+        let names: Vec<&str> = [&*document.name, &*sheet.name].into_iter().filter(|name| !name.is_empty()).collect();
+        if !names.is_empty() {
+            event.report.begin_sheet(&names.join(": "));
+        }
+
+        // A list of victims is read under a heading that says so. The restrictions in its real title still apply.
+        let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { file_name };
+        if is_of_victims {
+            event.label_all(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
+            title = VICTIMS;
+        }
+
+        // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments anywhere.
+        let is_mail = document.kind == ListFileKind::Mail;
+        let is_alone = document.children.is_empty() && document.name.is_empty();
+        if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
+            event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
+        }
+        if is_mail {
+            event.kind = TextKind::Mail;
+        }
+
+        self.reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+        for name in names {
+            self.text.extend([name, "\n"]);
+        }
+        self.text.extend([&sheet.text, "\n"]);
+        Ok(())
+    }
+
+    /// Applies the labels in a file's margins, properties and comments to the whole list.
+    fn metadata(&mut self, document: &DecodedFile) {
+        let sheet_names: HashSet<&str> = document.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
+        let event = &mut self.reader.event;
+        // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
+        let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
+
+        for TextFragment { place, text } in &document.metadata {
+            let location = describe_location(place, document.kind);
+            match place {
+                // A sheet's name is read with that sheet.
+                TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
+                TextLocation::Margin => event.report.text_outside_lines(location, text),
+                TextLocation::Body | TextLocation::Comment if has_comments => {
+                    event.report.text_outside_lines(location, text)
+                }
+                _ => {}
+            }
+
+            // The publisher is told of the first strict label only.
+            let labels = find_metadata_labels(place, text, document.kind);
+            if labels.is_strict() && !self.has_named_restriction {
+                self.has_named_restriction = true;
+                event.report.notes.push(format!("{location} restricts the list: `{}`", printable(text.trim())));
+            }
+
+            event.label_all(labels);
+            self.text.extend([text.as_str(), "\n"]);
+        }
+    }
+}
+
+/// Whether a property is Microsoft Purview's sensitivity label.
+fn is_sensitivity_label(property: &str) -> bool {
+    property.starts_with("MSIP_Label_") && property.ends_with("_Name")
+}
+
+fn describe_location(place: &TextLocation, kind: ListFileKind) -> &'static str {
+    match (place, kind) {
+        (TextLocation::Property(name), _) if is_sensitivity_label(name) => "its sensitivity label",
+        (TextLocation::Property(_), ListFileKind::Mail) => "a header of the mail",
+        (TextLocation::Property(_), ListFileKind::Records) => "a marking or description",
+        (TextLocation::Property(_), _) => "a document property",
+        (TextLocation::Margin, ListFileKind::Mail) => "the subject",
+        (TextLocation::Margin, ListFileKind::Records) => "a marking",
+        (TextLocation::Margin, _) => "a page header or footer",
+        (_, ListFileKind::Mail) => "hidden text of the mail",
+        (_, ListFileKind::Records) => "a comment",
+        _ => "a comment or text box",
+    }
+}
+
+/// Only a margin can give a list its label. Other metadata can only restrict it.
+fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) -> ListLabels {
+    let mut labels = match place {
+        TextLocation::Margin => {
+            let lines = text.split(['\n', '\t']).map(signs::in_cell);
+            ListLabels::from(lines.fold(signs::in_text(text), RestrictionSigns::and))
+        }
+        TextLocation::Property(name) => {
+            let field = if is_sensitivity_label(name) { "classification" } else { name };
+            ListLabels::from(signs::in_field(field, text)).restrictions()
+        }
+        // It is unknown which value a comment refers to, so its restrictions apply to the whole list.
+        TextLocation::Body | TextLocation::Comment => ListLabels::from(signs::in_cell(text)).restrictions(),
+    };
+
+    let is_prose = !matches!(place, TextLocation::Property(_)) || kind == ListFileKind::Records;
+    if is_prose {
+        labels.add(ListLabels::from(in_prose(text)).restrictions());
+    }
+    labels
+}

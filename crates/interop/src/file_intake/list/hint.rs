@@ -1,0 +1,270 @@
+//! Infers value types and roles from the words of a header, heading or prefix. Restrictions are handled in `signs`.
+
+use unicode_normalization::UnicodeNormalization;
+
+use crate::formats::misp::known_type;
+
+/// Only this much of a text is examined.
+const NAME_BYTES_MAX: usize = 300;
+/// Maximum words in a remark that can mark a value as benign. In a longer one, "legitimate" describes something else.
+const VERDICT_WORDS_MAX: usize = 12;
+
+/// The expected type of a value, inferred from its context.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum TypeHint {
+    /// An indicator of any type.
+    #[default]
+    Any,
+    Address,
+    Host,
+    Url,
+    Mailbox,
+    Digest,
+    Certificate,
+    File,
+    /// A link to a report.
+    Reference,
+    /// The name of a malware family or a tool, or another description.
+    Name,
+    /// This MISP type.
+    Type(&'static str),
+}
+
+/// The keywords for each hint. The first matching entry wins.
+const TYPES: [(TypeHint, &str); 23] = [
+    (TypeHint::Type("ja3-fingerprint-md5"), "ja3 ja3s ja3hash"),
+    (TypeHint::Type("jarm-fingerprint"), "jarm"),
+    (TypeHint::Type("hassh-md5"), "hassh"),
+    (TypeHint::Type("imphash"), "imphash imphashes"),
+    (TypeHint::Type("authentihash"), "authentihash"),
+    (TypeHint::Type("tlsh"), "tlsh"),
+    (TypeHint::Type("mutex"), "mutex mutexes mutant"),
+    (TypeHint::Type("regkey"), "registry regkey"),
+    (TypeHint::Type("user-agent"), "useragent"),
+    (TypeHint::Type("pdb"), "pdb pdbs"),
+    (TypeHint::Type("vulnerability"), "cve cves"),
+    (TypeHint::Type("AS"), "asn"),
+    (TypeHint::Type("mobile-application-id"), "playstore packagename"),
+    (TypeHint::Certificate, "certificate certificates x509 thumbprint thumbprints ssl tls zertifikat certificat"),
+    (TypeHint::Digest, "hash hashes filehash md5 sha1 sha224 sha256 sha384 sha512 ssdeep checksum hashwert sha"),
+    (TypeHint::Url, "url urls uri uris"),
+    (TypeHint::Mailbox, "email emails emailaddress sender senders emailsrc absender"),
+    (
+        TypeHint::Host,
+        "domain domains domainname hostname hostnames host hosts fqdn fqdns subdomain subdomains website websites site \
+         sites nameserver nameservers domäne domaine dominio domein domena",
+    ),
+    (TypeHint::Address, "ip ips ipv4 ipv6 ipaddress ipadresse cidr subnet subnets netblock srcip ipsrc dstip ipdst"),
+    (TypeHint::File, "file files filename filenames filepath path paths dateiname datei fichier"),
+    (TypeHint::Reference, "reference references referenz referenzen quellen références sources tweet tweets"),
+    (TypeHint::Name, "detection detections family tool tools command commands commandline signature actor"),
+    (
+        TypeHint::Any,
+        "value values indicatorvalue iocvalue data observable observables artifact artefact wert valeur valor",
+    ),
+];
+/// Words that ascribe a value to the attacker, whatever else the text says.
+const HOSTILE: &str = "indicator indicators ioc iocs indikator indikatoren indicateur indicateurs indicador indicatore \
+                       c2 c2s cnc attacker attackers angreifer attaquant malicious malware phishing payload payloads \
+                       dropper trojanized backdoor";
+/// Words that go with a type and say nothing about whose value it is.
+const NEUTRAL: &str = "address addresses adresse adressen addr name names port ports range ranges start first from key keys \
+                       fingerprint fingerprints id src source dst dest destination location download network sample \
+                       samples defanged full final initial landing redirect resolved related associated example \
+                       server servers and or of s";
+/// Words for a party other than the attacker, whose values are never indicators.
+const THIRD_PARTY: &str = "recipient recipients empfänger destinataire rcpt reporter analyst author authors contact kontakt \
+                           customer customers kunde kunden internal intern our sensor honeypot owner employee pgp gpg openpgp";
+const MACHINES: &str = "host hosts machine machines system systems systeme client clients endpoint endpoints workstation \
+                        workstations device devices computers rechner accounts users";
+const STATES: &str = "infected compromised vulnerable exposed scanned infizierte kompromittierte verwundbare";
+const OWNERS: &str = "our customer customers constituent constituents internal interne kunden unsere";
+const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted \
+                      allowed falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
+                      harmlos gutartig legitim unbedenklich fehlalarm légitime bénin legítimo legittimo";
+/// Words that mean harmless only on their own, and not in "Safe Surfing".
+const BENIGN_ALONE: &str = "allow safe trusted";
+/// Words that turn a word of [`BENIGN`] into a description of the attack.
+const DECEPTIVE: &str = "not no non fake impersonating impersonates mimics mimicking masquerading masquerades posing \
+                         disguised spoofing spoofed nicht";
+/// Terms of several words, which [`words`] joins.
+const COMPOUNDS: [&str; 22] = [
+    "sha 1",
+    "sha 224",
+    "sha 256",
+    "sha 384",
+    "sha 512",
+    "c c",
+    "c cs",
+    "e mail",
+    "user agent",
+    "play store",
+    "package name",
+    "import hash",
+    "false positive",
+    "false positives",
+    "known good",
+    "non malicious",
+    "not malicious",
+    "do not",
+    "donot block",
+    "allow list",
+    "white list",
+    "command line",
+];
+
+/// Splits a name into lower-case words: `FileHash-SHA256` has three.
+pub(super) fn words(text: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    let mut lowercase_run = 0;
+    for c in text.nfkc().take(NAME_BYTES_MAX) {
+        // Split camel case only after two lower-case letters, so that `IoCs` stays one word.
+        if !c.is_alphanumeric() || c.is_uppercase() && lowercase_run > 1 {
+            spaced.push(' ');
+        }
+        lowercase_run = if c.is_lowercase() { lowercase_run + 1 } else { 0 };
+        spaced.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
+    }
+
+    // Join terms of several words. "Import hash" and "C&C" get their usual short forms.
+    let mut words: Vec<String> = Vec::new();
+    for word in spaced.split_whitespace() {
+        match words.last_mut() {
+            Some(last) if is_compound(last, word) => match last.as_str() {
+                "import" => "imphash".clone_into(last),
+                "c" => last.push('2'),
+                _ => last.push_str(word),
+            },
+            _ => words.push(word.to_owned()),
+        }
+    }
+    words
+}
+
+fn is_compound(first: &str, second: &str) -> bool {
+    COMPOUNDS.iter().any(|term| term.strip_prefix(first).and_then(|rest| rest.strip_prefix(' ')) == Some(second))
+}
+
+pub(super) fn is_in(list: &str, word: &str) -> bool {
+    // Most words are in no list, and `contains` finds that out much faster.
+    list.contains(word)
+        && list.match_indices(word).any(|(at, _)| {
+            let is_boundary = |byte: Option<&u8>| byte.is_none_or(|byte| *byte == b' ');
+            is_boundary(list.as_bytes().get(at.wrapping_sub(1))) && is_boundary(list.as_bytes().get(at + word.len()))
+        })
+}
+
+pub(super) fn has_any(words: &[String], list: &str) -> bool {
+    words.iter().any(|word| is_in(list, word))
+}
+
+pub(super) fn is_hostile(words: &[String]) -> bool {
+    has_any(words, HOSTILE)
+}
+
+/// Whether a word indicates the type or owner of values.
+pub(super) fn is_topic(word: &str) -> bool {
+    [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| is_in(list, word))
+}
+
+pub(super) fn is_neutral(word: &str) -> bool {
+    is_in(NEUTRAL, word)
+}
+
+pub(super) fn is_third_party(words: &[String]) -> bool {
+    has_any(words, THIRD_PARTY)
+}
+
+/// Whether a heading names victims' machines: `Infected hosts`, `Systems of our customer`. Compromised sites and servers do not
+/// count, because vendors list them as attacker infrastructure.
+pub(super) fn names_others_machines(words: &[String]) -> bool {
+    let is_state = words.first().is_some_and(|first| is_in(STATES, first)) && has_any(words, MACHINES);
+    let is_owned = has_any(words, OWNERS) && (has_any(words, MACHINES) || has_any(words, "ip ips addresses servers"));
+    (is_state || is_owned) && !is_hostile(words)
+}
+
+/// Whether a verdict, a remark or a heading calls its values harmless.
+pub(super) fn is_benign(words: &[String]) -> bool {
+    let verdict = words.iter().position(|word| is_in(BENIGN, word) || words.len() == 1 && is_in(BENIGN_ALONE, word));
+    verdict.is_some_and(|at| {
+        let before = words.get(..at).unwrap_or_default();
+        let is_short = words.len() <= VERDICT_WORDS_MAX && !is_hostile(words);
+        (at == 0 || is_short) && !has_any(before, DECEPTIVE)
+    })
+}
+
+impl TypeHint {
+    /// The type that a text mentions among any other words.
+    pub(super) fn topic(words: &[String]) -> Option<Self> {
+        let has = |list: &str| has_any(words, list);
+        let fits = |hint: Self| match hint {
+            // "Samples signed with a stolen certificate" lists files, not certificates.
+            Self::Certificate => !has("file files sample samples signed"),
+            Self::Reference | Self::Name => !is_hostile(words),
+            _ => true,
+        };
+        Some(match TYPES.iter().find(|(hint, list)| has(list) && fits(*hint)) {
+            Some((Self::Url, _)) if has("reference references source") => Self::Reference,
+            Some((Self::Url, _)) if has("path paths") => Self::Type("uri"),
+            Some((Self::Address, _)) if has("src source srcip ipsrc") => Self::Type("ip-src"),
+            Some((Self::Mailbox, _)) if has("subject") => Self::Type("email-subject"),
+            Some((hint, _)) => *hint,
+            None if has("malware") && has("name names") => Self::Name,
+            None => return is_hostile(words).then_some(Self::Any),
+        })
+    }
+
+    /// The type that a header or prefix names. `None` if it has an unknown word (`Branch IP`), since the owner is then unclear.
+    pub(super) fn named(words: &[String]) -> Option<Self> {
+        let is_known = |word: &String| is_in(NEUTRAL, word) || TYPES.iter().any(|(_, list)| is_in(list, word));
+        let hint = Self::topic(words)?;
+        if is_third_party(words) {
+            return None;
+        }
+
+        // `Emotet C2` and `C2 domain (old)` name values; `Attacker country` does not.
+        let is_attackers =
+            is_hostile(words) && (hint != Self::Any || words.last().is_some_and(|it| is_in(HOSTILE, it)));
+        let is_plain = words.iter().all(|word| is_known(word) || is_in(HOSTILE, word));
+        (is_attackers || is_plain).then_some(hint)
+    }
+
+    /// The type in a cell of the type column, or in `--column`.
+    pub(super) fn of_type(text: &str) -> Option<Self> {
+        let words = words(text);
+        let lowercase = text.trim().to_lowercase();
+        Some(match known_type(&lowercase) {
+            Some("link") => Self::Reference,
+            // Common types are read as words: in a list, `email` means the attacker's address, unlike MISP's type `email`.
+            Some("domain" | "hostname" | "url" | "email" | "filename" | "md5" | "sha1" | "sha256" | "sha512")
+            | None => match words.concat().as_str() {
+                "description" | "information" | "info" | "source" | "report" | "blog" => Self::Reference,
+                "malware" | "threat" | "ja4" | "service" | "process" => Self::Name,
+                "as" => Self::Type("AS"),
+                _ => Self::named(&words)?,
+            },
+            Some(name) => Self::Type(name),
+        })
+    }
+
+    /// Whether its values name a machine or a mailbox, which can be a victim's.
+    pub(super) fn is_network(self) -> bool {
+        matches!(self, Self::Address | Self::Host | Self::Url | Self::Mailbox | Self::Type("ip-src" | "ip-dst"))
+    }
+
+    pub(super) const fn describe(self) -> &'static str {
+        match self {
+            Self::Any => "indicator",
+            Self::Address => "ip",
+            Self::Host => "domain",
+            Self::Url => "url",
+            Self::Mailbox => "email",
+            Self::Digest => "hash",
+            Self::Certificate => "certificate",
+            Self::File => "filename",
+            Self::Reference => "reference",
+            Self::Name => "text",
+            Self::Type(name) => name,
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! A line outside a table: values with a bullet, a prefix or a remark, or a line of a hosts file or an ad-block list.
+
+use std::borrow::Cow;
+
+use super::cell::{self, LeadingValues};
+use super::entry::{ListValue, TypeAmbiguity, is_sink};
+use super::event::ParsedRow;
+use super::hint::{self, TypeHint, words};
+use super::labels::in_remark;
+use super::prose::{self, key_and_value};
+use super::{category, date};
+use crate::formats::signs;
+
+/// Maximum words before the value in `C2 server 203.0.113.7`.
+const BARE_PREFIX_WORDS_MAX: usize = 3;
+/// Maximum words in a remark after a plain name. With more, the line is a sentence that happens to begin with the name.
+const REMARK_WORDS_MAX: usize = 14;
+/// Maximum words in a remark that states a value's role or type, such as `victim` or `TLS certificate`.
+pub(super) const ROLE_WORDS_MAX: usize = 4;
+/// Options of an ad-block rule with which it still blocks its host on every site.
+const UNCONDITIONAL_OPTIONS: [&str; 7] = ["3p", "all", "doc", "document", "important", "popup", "third-party"];
+const BULLETS: [char; 9] = ['-', '*', '+', '•', '·', '–', '—', '▪', '>'];
+
+pub(super) fn is_comment(line: &str) -> bool {
+    line.starts_with(['#', '!']) || line.starts_with("//") || line.starts_with("; ")
+}
+
+pub(super) fn without_bullet(line: &str) -> &str {
+    let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
+    let rest = match after_number.strip_prefix(['.', ')']) {
+        Some(rest) if after_number.len() < line.len() => rest,
+        _ => line.trim_start_matches(BULLETS),
+    };
+    if rest.starts_with(char::is_whitespace) { rest.trim_start() } else { line }
+}
+
+/// Joins `evil [.] example`, and separates values that Markdown joins with `<br>`.
+pub(super) fn respaced(text: &str) -> Cow<'_, str> {
+    let text = crate::values::observable::join_value(text);
+    if text.contains("<br") { text.replace("<br>", " ").replace("<br/>", " ").into() } else { text }
+}
+
+/// Extracts the values of a line, unless it is prose. `hint` comes from the heading.
+pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
+    let line = respaced(without_bullet(line));
+    if let Some(row) = ad_block(&line) {
+        return Some(row);
+    }
+    if is_ad_block_rule(&line) {
+        return None;
+    }
+
+    let (text, trailing_remark) = without_remark(&line);
+    let mut row = ParsedRow::default();
+    let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
+
+    // Text after a value becomes its shared comment, unless the value is only a link within a sentence.
+    let has_non_link =
+        values.as_ref().is_some_and(|values| values.entries.iter().any(|entry| entry.type_name != "link"));
+    let LeadingValues { entries, rest } = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
+    row.entries = entries;
+    // The other end of `a -> b` may be a victim.
+    let shares_remarks = has_non_link && !rest.starts_with("->") && !rest.starts_with('→');
+
+    let inline_remark = extract_further_values(rest, hint, &mut row.entries);
+    if row.entries.is_empty() {
+        return None;
+    }
+
+    for remark in [inline_remark.trim(), trailing_remark.trim()] {
+        if remark.is_empty() {
+            continue;
+        }
+        interpret_remark(&mut row, remark);
+        if shares_remarks {
+            add_shared_remark(&mut row, remark);
+        } else {
+            add_unshared_remark(&mut row, remark);
+        }
+    }
+    Some(row)
+}
+
+/// Adds the values between the dashes of `Mar 19 - hxxp://evil[.]example/a - 76de9d…`, and returns the other text.
+fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue>) -> String {
+    let mut remarks = Vec::new();
+    for part in text.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
+        match cell::leading(part, hint) {
+            LeadingValues { entries, rest: "" } if entries.first().is_some_and(ListValue::is_evident) => {
+                values.extend(entries)
+            }
+            _ => remarks.push(part),
+        }
+    }
+    remarks.join(" - ")
+}
+
+fn interpret_remark(row: &mut ParsedRow, remark: &str) {
+    describe(row, remark);
+    row.date = row.date.or_else(|| date::leading(remark));
+    if row.entries.iter().any(ListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
+        row.mark_as_victims();
+    }
+}
+
+fn add_shared_remark(row: &mut ParsedRow, remark: &str) {
+    row.comment_signs = row.comment_signs.and(in_remark(remark));
+    if !row.comment.is_empty() {
+        row.comment.push_str("; ");
+    }
+    row.comment.push_str(without_brackets(remark));
+}
+
+fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
+    row.signs = row.signs.and(in_remark(remark));
+    if prose::is_unread_remark(remark) {
+        row.unread.push(remark.to_owned());
+    }
+}
+
+/// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
+pub(super) fn describe(row: &mut ParsedRow, remark: &str) {
+    let words = words(remark);
+    // Ignore file names such as `clean.bat`.
+    let is_name = |word: &str| word.trim_end_matches('.').contains('.');
+    let verdict = || remark.split_whitespace().filter(|word| !is_name(word)).collect::<Vec<_>>().join(" ");
+    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::words(&verdict()));
+
+    if words.len() > ROLE_WORDS_MAX {
+        return;
+    }
+    if !remark.contains(':') && signs::names_victim(remark) {
+        row.mark_as_victims();
+    }
+    if row.entries.iter().any(ListValue::is_digest)
+        && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::named(&words)
+    {
+        for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
+            entry.type_name = ListValue::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
+        }
+    }
+}
+
+/// Whether a line is a rule of an ad-block list. `shop.example##.banner` only hides a part of that site's pages.
+pub(super) fn is_ad_block_rule(line: &str) -> bool {
+    let is_cosmetic = line.split_once('#').is_some_and(|(sites, rest)| {
+        sites.contains('.')
+            && !sites.contains([' ', '\t', '/'])
+            && rest.trim_start_matches(['@', '?', '$']).starts_with('#')
+    });
+    is_cosmetic || line.trim_start_matches('@').starts_with("||") && line.contains(['^', '$'])
+}
+
+/// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
+fn ad_block(line: &str) -> Option<ParsedRow> {
+    let exception = line.strip_prefix("@@");
+    let pattern = exception.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
+    let is_dnsmasq = line.starts_with('a');
+    let end = if is_dnsmasq { pattern.find('/') } else { pattern.find(['^', '$', ' ']) };
+    let (target, options) = pattern.split_at(end.unwrap_or(pattern.len()));
+
+    let conditions = if is_dnsmasq { "" } else { options.split(' ').next().unwrap_or_default() };
+    let conditions = || conditions.split(['^', '$', ',', '|']).filter(|option| !option.is_empty());
+    let to_ids = conditions().any(|option| option == "badfilter").then_some(false);
+    let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
+    let doubt = (is_conditional && to_ids.is_none() && exception.is_none()).then_some(TypeAmbiguity::ConditionalRule);
+
+    let entry = ListValue { is_announced: true, doubt, ..ListValue::of(target, TypeHint::Host)? };
+    let signs = signs::in_cell(options);
+    Some(ParsedRow { entries: vec![entry], to_ids, is_benign: exception.is_some(), signs, ..ParsedRow::default() })
+}
+
+/// Whether this is a hosts file line, including one for `localhost`, which yields no value.
+pub(super) fn is_of_hosts_file(line: &str) -> bool {
+    hosts(line).is_some()
+}
+
+fn hosts(text: &str) -> Option<LeadingValues<'_>> {
+    let (address, names) = text.split_once(char::is_whitespace)?;
+    address.parse().is_ok_and(is_sink).then(|| cell::leading(names, TypeHint::Host))
+}
+
+fn unprefixed(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
+    let mut values = cell::leading(text, hint);
+    let first = values.entries.first()?;
+    let is_sentence = values.rest.split_whitespace().nth(REMARK_WORDS_MAX).is_some();
+    if is_sentence && !first.is_evident() && !first.type_name.starts_with("ip-") {
+        return None;
+    }
+
+    for entry in &mut values.entries {
+        entry.is_announced = match entry.type_name {
+            "url" => hint == TypeHint::Url,
+            "email-src" => hint == TypeHint::Mailbox,
+            _ => hint != TypeHint::Any && hint != TypeHint::Reference,
+        };
+    }
+    Some(values)
+}
+
+/// `MD5: …` and `C2 203.0.113.7`. After a prefix that names no type, only hashes and defanged values count.
+fn prefixed<'t>(text: &'t str, outer: TypeHint, row: &mut ParsedRow) -> Option<LeadingValues<'t>> {
+    if let Some((prefix, rest)) = key_and_value(text)
+        && let Some(values) = parse_after_prefix(Prefix { text: prefix, has_colon: true }, rest, outer, row)
+    {
+        return Some(values);
+    }
+
+    text.match_indices(char::is_whitespace).take(BARE_PREFIX_WORDS_MAX).find_map(|(offset, _)| {
+        let (prefix, rest) = text.split_at(offset);
+        parse_after_prefix(Prefix { text: prefix, has_colon: false }, rest, outer, row)
+    })
+}
+
+/// The words before a value.
+#[derive(Clone, Copy)]
+struct Prefix<'t> {
+    text: &'t str,
+    has_colon: bool,
+}
+
+/// Parses the values in `rest` if the prefix introduces them, and then records in `row` what the prefix says.
+fn parse_after_prefix<'t>(
+    prefix: Prefix<'_>,
+    rest: &'t str,
+    heading_hint: TypeHint,
+    row: &mut ParsedRow,
+) -> Option<LeadingValues<'t>> {
+    // The address of a reporter or a contact is no indicator.
+    let words = words(prefix.text);
+    let is_victim = signs::names_victim(prefix.text);
+    if hint::is_third_party(&words) && !is_victim {
+        return None;
+    }
+
+    let is_source = prefix.has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
+    let named_type = if is_source { Some(TypeHint::Reference) } else { TypeHint::named(&words) };
+    let hint = choose_hint(named_type.or_else(|| TypeHint::topic(&words)), heading_hint);
+    let states_type = prefix.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
+    let mut values = if states_type { cell::stated(rest, hint) } else { cell::leading(rest, hint) };
+
+    // After a prefix that names no type of indicator, the value itself must show that it is one.
+    let first = values.entries.first()?;
+    let fits_prefix = match named_type {
+        Some(TypeHint::Reference) => first.type_name == "link" || first.is_evident(),
+        Some(TypeHint::Name) | None => prefix.has_colon && first.is_evident(),
+        Some(_) => true,
+    };
+    if !fits_prefix && !is_victim {
+        return None;
+    }
+
+    for entry in &mut values.entries {
+        entry.is_announced = true;
+    }
+    if is_victim {
+        values.entries = values.entries.into_iter().map(ListValue::of_victim).collect();
+    }
+
+    row.signs = signs::in_list_cell(prefix.text);
+    if prose::is_unread_remark(prefix.text) {
+        row.unread.push(prefix.text.to_owned());
+    }
+    row.is_benign = hint::is_benign(&words);
+    Some(values)
+}
+
+fn choose_hint(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {
+    match prefix {
+        None | Some(TypeHint::Any) => heading,
+        // A heading such as `JA3` is more specific than the prefix `MD5:`.
+        Some(TypeHint::Digest) if matches!(heading, TypeHint::Certificate | TypeHint::Type(_)) => heading,
+        Some(hint) => hint,
+    }
+}
+
+/// A line without the comment at its end, and that comment.
+pub(super) fn without_remark(line: &str) -> (&str, &str) {
+    let start = [" #", "\t#", " //", "\t//", " ; "].iter().filter_map(|mark| line.find(mark)).min();
+    let (values, remark) = line.split_at(start.unwrap_or(line.len()));
+    (values.trim_end(), remark.trim_start_matches(['#', '/', ';', ' ', '\t']))
+}
+
+fn without_brackets(remark: &str) -> &str {
+    let inner = remark.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    inner.filter(|inner| !inner.contains(['(', ')'])).unwrap_or(remark)
+}

@@ -1,0 +1,156 @@
+//! Imports indicator lists from text, tables, mail and reports. A list becomes a MISP event, and is then handled like any other.
+//!
+//! Only values, their comments and their dates enter the event. The rest is scanned for restriction hints, and not shared.
+
+mod amend;
+mod attribute;
+mod category;
+mod cell;
+mod column;
+mod date;
+mod decode;
+mod entry;
+mod event;
+mod file_walker;
+mod handling;
+mod hint;
+mod labels;
+mod layout;
+mod limits;
+mod line;
+mod links;
+mod neighbours;
+mod prose;
+mod range;
+mod reader;
+mod record;
+mod report;
+mod row_category;
+mod row_reader;
+mod rows;
+mod section;
+mod table;
+mod text_line;
+mod workbook;
+
+use cresset_protocol::object::marking::Tlp;
+
+pub use amend::{ListDate, date_list, hold_list};
+pub use column::ColumnChoice;
+pub(crate) use decode::{ListFileKind, has_records, is_container};
+pub(crate) use labels::sign_in_other_code_page;
+pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
+pub use rows::{Row, TableRows, read_rows};
+
+use crate::formats::extract::CodePage;
+use crate::formats::feed::{FeedHeader, FeedOptions};
+use crate::formats::intake::IntakeError;
+use crate::formats::signs::RestrictionSigns;
+use decode::Decoder;
+use limits::LIST_BYTES_MAX;
+use reader::ListReader;
+
+const DECODER_NOTES_MAX: usize = 20;
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ListReadOptions<'a> {
+    pub(crate) title: &'a str,
+    /// The file name, which is scanned for labels even if it is not the title.
+    pub(crate) file_name: &'a str,
+    pub(crate) columns: &'a [ColumnChoice],
+    pub(crate) encoding: Option<CodePage>,
+    pub(crate) feed: Option<&'a FeedOptions>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ImportedList {
+    pub(crate) kind: ListFileKind,
+    pub(crate) event: Vec<u8>,
+    /// The number of lines with a value.
+    pub(crate) understood: usize,
+    /// The number of lines without a value, excluding blank lines, comments and headings.
+    pub(crate) other_lines: usize,
+    /// Whether it has a hash, a defanged value, or one whose type it states.
+    pub(crate) has_evident_value: bool,
+    /// Notes for the publisher on what was left out.
+    pub(crate) notes: Vec<String>,
+    pub(crate) layout: ListLayout,
+    pub(crate) text: String,
+}
+
+/// Decodes a file and reads it as a list.
+///
+/// # Errors
+/// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
+pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
+    if file.len() > LIST_BYTES_MAX {
+        return Err(IntakeError::more_than(LIST_BYTES_MAX >> 20, "MiB"));
+    }
+
+    let mut reader = ListReader::new(options.columns);
+    if let Some(feed) = options.feed {
+        let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_container(file);
+        reader.event.feed = Some(FeedHeader { name: feed.name.clone(), ends_mid_line });
+        reader.event.default_pap = feed.pap;
+    }
+
+    let mut decoder = Decoder::new(options.encoding);
+    let document = decoder.file(file, None)?;
+    let text = file_walker::read(&document, options.file_name, &mut reader)?;
+    report_decoding(&mut decoder, document.kind, &mut reader)?;
+    reader.check_choices()?;
+
+    let ListReader { event, other_lines, candidates, .. } = reader;
+    if event.is_empty() && !candidates.is_empty() {
+        let cause =
+            format!("it is a table, and none of its columns is known to hold indicators: {}", candidates.join(", "));
+        return Err(IntakeError::new(cause, "name the column, as in `--column NAME=indicator`"));
+    }
+
+    let has_evident_value = event.has_evident_value();
+    let (event, report) = event.finish(options.title);
+
+    // The encoding matters only for text that is shared. The title is not from the file.
+    let non_ascii = |bytes: &[u8]| bytes.iter().filter(|byte| !byte.is_ascii()).count();
+    if let Some(error) = decoder.uncertain_code_page
+        && non_ascii(&event) > non_ascii(options.title.as_bytes())
+    {
+        return Err(error);
+    }
+
+    let understood = report.count(|outcome| outcome <= LineOutcome::Victim);
+    let (layout, notes) = report.finish();
+    Ok(ImportedList { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
+}
+
+/// Holds the list for review if a part was undecodable, or fails if no value was found either.
+fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListReader<'_>) -> Result<(), IntakeError> {
+    let event = &mut reader.event;
+    if event.is_empty() && kind == ListFileKind::Records {
+        let cause = "it has no plain indicators: patterns, observations, and negated or combined terms are not read";
+        return Err(IntakeError::new(cause, "`--format file` shares it unchanged as a signed file"));
+    }
+
+    if let Some(reason) = decoder.holds.first() {
+        if event.is_empty() {
+            let hint = "decrypt, unpack or convert that part and publish it; `--format file` shares any file unchanged";
+            return Err(IntakeError::new(format!("no indicators were found, and {reason}"), hint));
+        }
+
+        // The unread part could have any label, so suspect the strictest.
+        event.label_all(RestrictionSigns { suspected: Some(Tlp::Red), ..RestrictionSigns::default() }.into());
+    }
+
+    decoder.holds.dedup();
+    decoder.notes.dedup();
+    let hidden = event.report.count(|outcome| outcome == LineOutcome::Hidden);
+    let notes = &mut event.report.notes;
+    for reason in decoder.holds.iter().take(DECODER_NOTES_MAX) {
+        notes.push(format!("{reason}, so the values wait for review"));
+    }
+    notes.extend(decoder.notes.drain(..).take(DECODER_NOTES_MAX));
+    if hidden > 0 {
+        notes.push(format!("hidden rows, which are not shared: {hidden}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,537 @@
+//! Reads a text or sheet line by line, as table rows or as standalone lines.
+
+use std::collections::BTreeSet;
+
+use super::cell;
+use super::column::{ColumnChoice, ColumnMeaning};
+use super::entry::TypeAmbiguity;
+use super::event::{LabelScope, ListEventBuilder, ParsedRow};
+use super::hint::{self, TypeHint, words};
+use super::labels::{ListLabels, restricting};
+use super::layout::LineOutcome;
+use super::line::{self, is_comment, without_bullet};
+use super::neighbours::TextKind;
+use super::prose::{self, key_and_value};
+use super::record::{Record, Separator, is_decoration};
+use super::report::NoteKind;
+use super::row_reader::{TableRow, parse_victims};
+use super::section::{self, SectionContext};
+use super::table::{Header, Table};
+use super::text_line::{PHRASE_WORDS_MAX, TextLine};
+use crate::formats::intake::IntakeError;
+use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::labelling::printable;
+
+/// Maximum lines in a list, or rows in all sheets, including blank ones.
+pub(super) const LINES_MAX: usize = 2_000_000;
+/// Maximum tables per list. Inferring a table's columns costs as much as reading a few hundred rows.
+const TABLES_MAX: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct ListReader<'c> {
+    pub(super) event: ListEventBuilder,
+    /// Lines that are neither values, nor headings, nor comments.
+    pub(super) other_lines: usize,
+    choices: &'c [ColumnChoice],
+    unused_choices: BTreeSet<usize>,
+    lines_left: usize,
+    searches_left: usize,
+    name: String,
+    section: SectionContext,
+    table: Option<Table>,
+    /// Whether a heading has ended the table, so that only lines with all of its cells continue it.
+    is_interrupted: bool,
+    previous: PreviousLine,
+    /// Columns to suggest in the error if a table has no recognised indicator column.
+    pub(super) candidates: Vec<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum PreviousLine {
+    #[default]
+    Blank,
+    Text,
+    Row,
+    /// A value by itself.
+    Value,
+    /// `Key: value` below a value, or with one.
+    Field,
+}
+
+/// The line that is read, and those below it.
+#[derive(Clone, Copy)]
+struct LineCursor<'t> {
+    number: usize,
+    line: &'t str,
+    lines: &'t [&'t str],
+    /// The restriction hints that the line has in the context of the whole text.
+    signs: RestrictionSigns,
+}
+
+impl<'c> ListReader<'c> {
+    pub(super) fn new(choices: &'c [ColumnChoice]) -> Self {
+        let unused_choices = (0..choices.len()).collect();
+        Self { choices, unused_choices, lines_left: LINES_MAX, searches_left: TABLES_MAX, ..Self::default() }
+    }
+
+    /// Reads a text or a sheet. Its name is its first heading. Hidden lines are read for labels only.
+    pub(super) fn read(
+        &mut self,
+        name: &str,
+        text: &str,
+        is_hidden: &dyn Fn(usize) -> bool,
+    ) -> Result<(), IntakeError> {
+        let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
+        self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines)?;
+        let signs_by_line = signs::by_line_of_list(text);
+
+        name.clone_into(&mut self.name);
+        self.section = SectionContext::default();
+        self.previous = PreviousLine::Blank;
+        self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), LabelScope::Section);
+        self.section.name(name);
+
+        // A row with a quoted cell can take several lines.
+        let mut index = 0;
+        while let Some(rest @ [line, ..]) = lines.get(index..) {
+            let signs = signs_by_line.get(&index).copied().unwrap_or_default();
+            let cursor = LineCursor { number: index + 1, line: line.trim(), lines: rest, signs };
+            index += self.line(cursor, is_hidden(index + 1))?;
+        }
+
+        self.end_table();
+        self.event.end_sheet();
+        Ok(())
+    }
+
+    /// Fails if a `--column` option matched no column, so that it is not silently ignored.
+    pub(super) fn check_choices(&self) -> Result<(), IntakeError> {
+        let Some(choice) = self.unused_choices.first().and_then(|at| self.choices.get(*at)) else { return Ok(()) };
+        let hint = "a dry run without `--column` shows the columns with their numbers";
+        Err(IntakeError::new(format!("it has no column `{}`", printable(&choice.name)), hint))
+    }
+
+    /// Reads a line or multi-line row, and returns the number of lines consumed.
+    fn line(&mut self, cursor: LineCursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
+        // A row of empty cells counts as a blank line.
+        if cursor.line.chars().all(|c| c.is_whitespace() || ",;\"".contains(c)) {
+            self.event.end_paragraph();
+            self.previous = PreviousLine::Blank;
+            return Ok(1);
+        }
+        if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
+            self.read_decoration(cursor);
+            return Ok(1);
+        }
+        if is_hidden {
+            return self.hidden(cursor).map(|()| 1);
+        }
+
+        let is_comment = is_comment(cursor.line);
+        if self.is_row(cursor) && !is_comment {
+            return self.row(cursor);
+        }
+
+        // The line is outside any table, but it may begin one.
+        let row = if is_comment { None } else { line::read(cursor.line, self.hint()) };
+        let may_be_table = !line::is_ad_block_rule(cursor.line);
+        // IntelMQ's `feed.name` looks like a domain.
+        let may_be_header = row.is_none() || self.event.is_empty() || cursor.line.contains("classification.type");
+        if may_be_table && may_be_header && self.begin_table(cursor, true)? {
+            return Ok(1);
+        }
+        if may_be_table && !is_comment && self.begin_table_without_header(cursor)? {
+            return self.row(cursor);
+        }
+
+        match row {
+            Some(row) => self.values(cursor, row)?,
+            None => self.text(cursor)?,
+        }
+        Ok(1)
+    }
+
+    /// Reads a line of dashes or the like, which can begin a signature or end an AsciiDoc table.
+    fn read_decoration(&mut self, cursor: LineCursor<'_>) {
+        // `-- ` starts a mail signature. A bare `--` counts only in mail, since it also opens an AsciiDoc block.
+        if cursor.lines.first() == Some(&"-- ") || cursor.line == "--" && self.event.kind == TextKind::Mail {
+            self.begin_signature();
+        }
+        if cursor.line.starts_with("|=") {
+            self.end_table();
+        }
+        self.record(cursor, LineOutcome::Text, ListLabels::default());
+    }
+
+    fn begin_signature(&mut self) {
+        self.section.is_signature = true;
+        self.event.kind = TextKind::Mail;
+    }
+
+    fn add(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
+        if self.section.is_signature {
+            for entry in row.entries.iter_mut().filter(|entry| entry.is_for_detection()) {
+                entry.doubt = Some(TypeAmbiguity::InSignature);
+            }
+        }
+        self.section.content();
+        self.event.add(self.event.report.at(cursor.number), row)
+    }
+
+    fn hint(&mut self) -> TypeHint {
+        let choice = self.choices.iter().enumerate().rfind(|(_, choice)| self.table.is_none() && choice.is_for(1, ""));
+        match choice.map(|(at, choice)| (at, choice.meaning)) {
+            Some((at, ColumnMeaning::Values(hint))) => {
+                self.unused_choices.remove(&at);
+                hint
+            }
+            _ => self.section.hint(),
+        }
+    }
+
+    fn is_row(&self, cursor: LineCursor<'_>) -> bool {
+        let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
+        if !table.separator.divides(line) {
+            // A line without separators is still a row if it continues a CSV table with a header, and starts with a value or quote.
+            let begins_with_value = || !cell::leading(cursor.line, TypeHint::Any).entries.is_empty();
+            let is_csv = matches!(table.separator, Separator::Character(_));
+            return is_csv
+                && table.has_header()
+                && !self.is_interrupted
+                && (line.starts_with('"') || begins_with_value());
+        }
+
+        let is_strict =
+            self.is_interrupted || table.separator == Separator::Spaces && !table.has(ColumnMeaning::Victim);
+        let fits = || {
+            let cells = table.separator.split(line);
+            // Read as a plain line, a row would have its unknown columns in the comment.
+            let is_short_row = table.has_header() && matches!(table.separator, Separator::Character(_));
+            cells.len() == table.columns.len() || is_short_row && cells.iter().any(|cell| cell::is_values(cell))
+        };
+        !is_strict || fits()
+    }
+
+    /// Reads a row of the current table, and returns the number of lines that it takes.
+    fn row(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
+        let Some(table) = &mut self.table else { return Ok(1) };
+        let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
+        let parsed = table.row(&record.cells, &self.section);
+
+        // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
+        let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
+        let has_only_names =
+            parsed.row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
+        let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
+        let is_fresh = self.previous != PreviousLine::Row;
+        if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
+            return Ok(1);
+        }
+
+        // Do not mistake a heading or footer for an entry in a column of names.
+        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
+        let is_text = || !ListLabels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
+        let is_heading = has_only_names && filled.len() == 1 && is_text();
+
+        if !parsed.row.entries.is_empty() && !is_heading {
+            self.add_table_row(cursor, &record, parsed)?;
+        } else if let [title] = filled.as_slice()
+            && (parsed.unread.is_none() || is_heading || !title.contains('.'))
+        {
+            // A lone cell is read like a line outside the table, but does not end the table.
+            let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
+            let signs = if is_plain_prose { cursor.signs } else { signs };
+            self.text(LineCursor { line: title, signs, ..cursor })?;
+            self.is_interrupted = false;
+        } else {
+            self.read_row_without_values(cursor, &record, &parsed, signs);
+        }
+        Ok(record.lines)
+    }
+
+    /// Reads a row that has a type but no value, heads a section of victims, or is not understood.
+    fn read_row_without_values(
+        &mut self,
+        cursor: LineCursor<'_>,
+        record: &Record,
+        parsed: &TableRow,
+        signs: RestrictionSigns,
+    ) {
+        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
+        if parsed.unread.is_none() && record.cells.first().is_some_and(|cell| TypeHint::of_type(cell).is_some()) {
+            self.heading(cursor, signs, LabelScope::Open, self.outcome_of_text(cursor.line, signs));
+        } else if let Some(title) = filled.first()
+            && signs::names_victim(title)
+        {
+            self.section.title(title);
+            self.heading(cursor, signs, LabelScope::Section, self.outcome_of_text(cursor.line, signs));
+        } else {
+            self.other_lines += 1;
+            self.heading(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
+        }
+
+        // Only the row's first line was reported, so also show the cells that go on in further lines.
+        if filled.len() > 1 {
+            let line = self.event.report.at(cursor.number);
+            for cell in filled.iter().filter(|cell| cell.contains('\n')) {
+                self.event.report.unread_cell(line, cell);
+            }
+        }
+    }
+
+    /// Adds the values of a table row to the event, and reports a cell that was left out.
+    fn add_table_row(&mut self, cursor: LineCursor<'_>, record: &Record, parsed: TableRow) -> Result<(), IntakeError> {
+        let TableRow { mut row, unread } = parsed;
+        let line = self.event.report.at(cursor.number);
+        if let Some(cell) = unread {
+            let what = "has a cell that is not understood and not shared";
+            self.event.report.note(NoteKind::Partial, line, what, &cell);
+            if cell.contains(' ') {
+                self.event.report.unread_line(line, &cell);
+            }
+        }
+
+        // "Legitimate apps that were modified" can head a table with the column "Malware hash".
+        let is_hostile = self.table.iter().flat_map(|table| &table.columns).any(|column| column.is_hostile);
+        row.is_benign |= self.section.is_benign && !is_hostile;
+        if record.cells.len() == 1 && self.table.as_ref().is_some_and(|table| table.columns.len() > 1) {
+            // A lone value below a wide table may be a contact address in the footer.
+            row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
+        }
+
+        self.add(cursor, row)?;
+        self.previous = PreviousLine::Row;
+        Ok(())
+    }
+
+    /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
+    fn begin_table(&mut self, cursor: LineCursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
+        let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
+        if !self.is_interrupted
+            && let Some(table) = &self.table
+        {
+            let has_rows = table.filled.contains(&true);
+            let is_better = header.known > table.known || header.names_victims && header.known > 1;
+            if !(is_better || is_fresh && has_rows && header.known >= table.known.min(1)) {
+                return Ok(false);
+            }
+        }
+
+        let too_many = || IntakeError::more_than(TABLES_MAX, "tables");
+        self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
+        let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
+        self.set_table(table);
+        self.section.is_signature &= header.known < 2;
+
+        let line = self.event.report.at(cursor.number);
+        header.unread().for_each(|cell| self.event.report.unread_cell(line, cell));
+        self.heading(cursor, header.signs(), LabelScope::Section, LineOutcome::Header);
+        self.previous = PreviousLine::Row;
+        Ok(true)
+    }
+
+    /// Tries to start a table without a header at the first line of a block.
+    fn begin_table_without_header(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
+        let is_first =
+            matches!(self.previous, PreviousLine::Blank | PreviousLine::Text) || Separator::Bars.divides(cursor.line);
+        if !is_first || !cursor.line.contains([',', ';', '|', '\t', '│']) || self.searches_left == 0 {
+            return Ok(false);
+        }
+        self.searches_left -= 1;
+        let Some(table) = Table::without_header(cursor.lines, self.choices)? else { return Ok(false) };
+        self.set_table(table);
+        Ok(true)
+    }
+
+    fn set_table(&mut self, table: Table) {
+        self.end_table();
+        let choices = self.choices;
+        let is_used = |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.is_for(at, &it.header));
+        self.unused_choices.retain(|at| !choices.get(*at).is_some_and(is_used));
+
+        if !table.columns.iter().any(|column| column.meaning.has_values()) {
+            let open =
+                table.columns.iter().filter(|column| column.decided_by == "unknown" && !column.header.is_empty());
+            self.candidates = open.map(|column| format!("`{}`", printable(&column.header))).collect();
+        }
+
+        self.table = Some(table);
+        self.is_interrupted = false;
+    }
+
+    fn end_table(&mut self) {
+        let Some(table) = self.table.take().filter(|table| table.filled.contains(&true)) else { return };
+        for (at, (column, is_filled)) in table.columns.iter().zip(&table.filled).enumerate() {
+            if *is_filled || !column.header.is_empty() && column.decided_by != "unknown" {
+                self.event.report.column(column.report(at));
+            }
+        }
+    }
+
+    fn values(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
+        // The colon in an IPv6 address, or before a port, does not make a key.
+        let key = match key_and_value(without_bullet(cursor.line)) {
+            Some((key, _)) if !cell::is_values(cursor.line) => Some(key),
+            _ => None,
+        };
+        if self.section.is_of_victims() && !key.is_some_and(|key| hint::is_hostile(&words(key))) {
+            row.mark_as_victims();
+        }
+        row.is_benign |= self.section.is_benign;
+        for entry in &mut row.entries {
+            entry.has_hostile_heading = self.section.is_of_attackers;
+        }
+        self.add(cursor, row)?;
+        self.previous = if key.is_some() { PreviousLine::Field } else { PreviousLine::Value };
+        Ok(())
+    }
+
+    /// Reads a line without values: applies its labels and date, and what it says about the values around it.
+    fn text(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
+        let line = TextLine::parse(cursor.line, cursor.signs);
+        let follows_value = matches!(self.previous, PreviousLine::Value | PreviousLine::Field);
+        let outcome = self.interpret_text_line(&line);
+
+        // A date at the start of a sentence refers to some event and not to the list, unless the sentence is the title.
+        if let Some(time) = line.date
+            && (outcome == LineOutcome::Text || cursor.number == 1)
+        {
+            self.event.date(time, follows_value);
+        }
+        self.update_text_kind(cursor, &line, outcome);
+        self.heading(cursor, line.signs, self.reach(cursor, line.text, line.signs), outcome);
+
+        // A title interrupts a table if a blank line or markup sets it apart.
+        let is_set_apart = self.previous == PreviousLine::Blank
+            || (line.has_markup && !is_comment(cursor.line))
+            || section::depth(line.text) > 1;
+        self.is_interrupted |= line.is_title && is_set_apart;
+        self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
+
+        // `Key: value` can name a victim, or call the file above it harmless.
+        let Some((key, value)) = line.field else { return Ok(()) };
+        if line.signs.victim && signs::names_victim(key) {
+            self.section.victim();
+            self.event.add_victims(parse_victims(value))?;
+        } else if follows_value && hint::is_benign(&words(value)) {
+            self.event.mark_last_digest_benign();
+        }
+        Ok(())
+    }
+
+    /// Applies a line to the current section as a heading or as prose, and decides whether it is understood.
+    fn interpret_text_line(&mut self, line: &TextLine<'_>) -> LineOutcome {
+        let is_hosts_entry = line::is_of_hosts_file(line.text);
+        let mut is_recognised = is_hosts_entry;
+        if !line.is_title {
+            self.section.prose(line.text);
+        } else if !is_hosts_entry {
+            is_recognised = self.section.title(line.text);
+        }
+
+        let is_unexplained = !line.has_markup && !is_recognised && line.signs.is_empty();
+        self.other_lines += usize::from(is_unexplained);
+
+        if (line.states_handling && line.signs.tlp.is_none()) || is_hosts_entry || line::is_ad_block_rule(line.text) {
+            LineOutcome::Text
+        } else if is_unexplained && line.may_have_unread_value() {
+            LineOutcome::NotUnderstood
+        } else {
+            self.outcome_of_text(line.text, line.signs)
+        }
+    }
+
+    /// Notices that the values stand in a mail or among prose.
+    fn update_text_kind(&mut self, cursor: LineCursor<'_>, line: &TextLine<'_>, outcome: LineOutcome) {
+        if prose::is_closing(line.text) {
+            self.begin_signature();
+        } else if prose::is_greeting(line.text) {
+            self.section.is_signature = false;
+            self.event.kind = TextKind::Mail;
+        } else if outcome == LineOutcome::NotUnderstood && line.word_count > 2 && !is_comment(cursor.line) {
+            self.event.kind = self.event.kind.max(TextKind::Prose);
+        }
+    }
+
+    fn outcome_of_text(&self, line: &str, signs: RestrictionSigns) -> LineOutcome {
+        // A line such as "CONFIDENTIAL" has already restricted the list, so it counts as understood.
+        let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
+        if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
+    }
+
+    fn reach(&self, cursor: LineCursor<'_>, line: &str, signs: RestrictionSigns) -> LabelScope {
+        let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
+        let is_section = line.trim_end_matches('*').ends_with(':') || section::depth(line) > 1 && word_count > 2;
+        let is_attached = !matches!(self.previous, PreviousLine::Blank | PreviousLine::Text);
+        let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
+        let is_indented = cursor.lines.first().is_some_and(|raw| without_bullet(raw.trim_start()).len() < raw.len());
+
+        if signs.is_about_document {
+            LabelScope::List
+        } else if is_section {
+            LabelScope::Section
+        } else if signs.label.is_none() && word_count > PHRASE_WORDS_MAX {
+            // A restriction in a sentence could refer to any part of the list.
+            LabelScope::List
+        } else if is_attached && (is_last || is_indented || self.previous == PreviousLine::Field) {
+            LabelScope::Paragraph
+        } else {
+            LabelScope::Open
+        }
+    }
+
+    /// Reads a hidden row, which is not shared. Its labels apply to visible copies of its values or, without values, to all.
+    fn hidden(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
+        if self.table.is_none() && self.begin_table(cursor, true)? {
+            return Ok(());
+        }
+        let cells = Separator::Character('\t').split(cursor.lines.first().unwrap_or(&""));
+        let row = match &mut self.table {
+            Some(table) => Some(table.row(&cells, &self.section).row),
+            None => line::read(cursor.line, self.section.hint()),
+        };
+
+        if let Some(row) = row.filter(|row| !row.entries.is_empty()) {
+            self.record(cursor, LineOutcome::Hidden, row.signs.into());
+            return self.event.add_hidden(row);
+        }
+
+        let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
+        self.section.title(cursor.line);
+        if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
+            self.event.report.unread_cell(self.event.report.at(cursor.number), cursor.line);
+        }
+        self.heading(cursor, restricting(signs), LabelScope::List, LineOutcome::Hidden);
+        Ok(())
+    }
+
+    fn heading(&mut self, cursor: LineCursor<'_>, signs: RestrictionSigns, scope: LabelScope, outcome: LineOutcome) {
+        let labels = ListLabels::from(signs);
+        self.event.heading(labels, if signs.is_about_document { LabelScope::List } else { scope });
+        if labels.holds(ListLabels::default()) {
+            let line = self.event.report.at(cursor.number);
+            let what = "may be a restriction, so the values wait for review";
+            self.event.report.note(NoteKind::Restriction, line, what, cursor.line);
+        }
+        self.record(cursor, outcome, labels);
+    }
+
+    fn record(&mut self, cursor: LineCursor<'_>, outcome: LineOutcome, labels: ListLabels) {
+        let report = &mut self.event.report;
+        let line = report.at(cursor.number);
+        report.line(line, outcome, labels);
+        if outcome == LineOutcome::NotUnderstood {
+            report.note(NoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
+            // A mistyped address or hash restricts nothing.
+            if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
+                || cursor.line.contains("??")
+            {
+                report.unread_line(line, cursor.line);
+            }
+        }
+    }
+}
+
+pub(super) fn too_many_lines() -> IntakeError {
+    IntakeError::more_than(LINES_MAX, "lines or rows")
+}

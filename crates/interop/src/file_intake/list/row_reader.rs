@@ -1,0 +1,371 @@
+//! Reads the cells of one table row, each according to the meaning of its column.
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::cell::{self, is_blank};
+use super::column::{Column, ColumnMeaning};
+use super::entry::ListValue;
+use super::event::ParsedRow;
+use super::hint::{self, TypeHint, is_in, words};
+use super::labels::in_remark;
+use super::line::{self, ROLE_WORDS_MAX};
+use super::record::COLUMNS_MAX;
+use super::section::SectionContext;
+use super::{date, handling, prose, range, row_category};
+use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::classification::HostRole;
+
+/// Plausible lengths of a victim's name. Shorter cells are codes, and longer ones are prose.
+const VICTIM_BYTES: std::ops::RangeInclusive<usize> = 4..=200;
+const UNLIMITED_DISTRIBUTIONS: [&str; 4] = ["3", "5", "all communities", "inherit event"];
+const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
+const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
+
+/// A row of a table, and a cell of it that was left out.
+pub(super) struct TableRow {
+    pub(super) row: ParsedRow,
+    pub(super) unread: Option<String>,
+}
+
+/// The cells that say something, with their indices.
+pub(super) fn filled_cells<'r>(columns: &'r [Column], cells: &'r [String]) -> impl Iterator<Item = (usize, &'r str)> {
+    cells.iter().map(String::as_str).enumerate().filter(|(index, cell)| {
+        // In a label column such as `Sharing`, "None" is an instruction and not a blank.
+        let is_label = columns.get(*index).is_some_and(|column| column.is_label_field);
+        !is_blank(cell) || (is_label && cell.eq_ignore_ascii_case("none"))
+    })
+}
+
+fn column_meaning(columns: &[Column], index: usize) -> ColumnMeaning {
+    columns.get(index).map_or(ColumnMeaning::Ignore, |column| column.meaning)
+}
+
+pub(super) struct RowReader<'r> {
+    columns: &'r [Column],
+    cells: &'r [String],
+    section: &'r SectionContext,
+    is_abuse_report: bool,
+    host_role: Option<HostRole>,
+    stated_type: StatedRowType,
+    /// Whether the row has more cells than the table has columns.
+    is_shifted: bool,
+
+    row: ParsedRow,
+    unread: Option<String>,
+    victims: Vec<ListValue>,
+    /// Texts that may describe the values. They are applied once all values are known.
+    remarks: Vec<String>,
+}
+
+impl<'r> RowReader<'r> {
+    /// Finds what applies to the row as a whole: the role of its hosts, the type of its values, and whether it is aligned.
+    pub(super) fn new(
+        columns: &'r [Column],
+        cells: &'r [String],
+        section: &'r SectionContext,
+        is_abuse_report: bool,
+    ) -> Self {
+        // Without a category column, a heading such as "C2 servers" says whose hosts these are.
+        let has_category = columns.iter().any(|column| column.is_category);
+        let host_role = match row_category::of_row(columns, cells, is_abuse_report) {
+            Some(HostRole::Unknown) if !has_category && section.is_of_attackers => None,
+            role => role,
+        };
+
+        // With an unquoted separator in a cell, every later cell is in the wrong column.
+        let has_header = columns.iter().any(|column| !column.header.is_empty());
+        let width = if has_header { columns.len() } else { COLUMNS_MAX.max(columns.len()) };
+        let is_shifted = cells.iter().skip(width).any(|cell| !cell.is_empty());
+
+        let type_cell =
+            filled_cells(columns, cells).find(|(index, _)| column_meaning(columns, *index) == ColumnMeaning::Type);
+        let stated_type = StatedRowType::from_cell(type_cell.map_or("", |(_, cell)| cell));
+
+        Self {
+            columns,
+            cells,
+            section,
+            is_abuse_report,
+            host_role,
+            stated_type,
+            is_shifted,
+            row: ParsedRow::default(),
+            unread: None,
+            victims: Vec::new(),
+            remarks: Vec::new(),
+        }
+    }
+
+    /// Reads each cell for restrictions and for its content, and then applies what the row says about its values.
+    pub(super) fn read_cells(mut self) -> TableRow {
+        for (index, cell) in filled_cells(self.columns, self.cells) {
+            self.read_restrictions(index, cell);
+            self.read_content(index, cell);
+            if cell.contains("misp:should-not-sync") {
+                self.row.distribution = Some(0);
+            }
+        }
+
+        // A word in a path or a mailbox does not describe the row.
+        for remark in &self.remarks {
+            if remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']) {
+                line::describe(&mut self.row, remark);
+            }
+        }
+
+        // In a shifted row, any value could have come from the victim column.
+        let has_victim_column = self.columns.iter().any(|column| column.meaning == ColumnMeaning::Victim);
+        if self.stated_type.is_third_party || (self.is_shifted && has_victim_column) {
+            self.row.mark_as_victims();
+        }
+        if self.host_role == Some(HostRole::Informational) {
+            self.row.to_ids.get_or_insert(false);
+        }
+
+        self.row.entries.extend(self.victims);
+        TableRow { row: self.row, unread: self.unread }
+    }
+
+    fn add_signs(&mut self, signs: RestrictionSigns) {
+        self.row.signs = self.row.signs.and(signs);
+    }
+
+    /// Applies a cell's labels and distribution to the row, and records text that a person has to read.
+    fn read_restrictions(&mut self, index: usize, cell: &str) {
+        let column = self.columns.get(index);
+        let meaning = column_meaning(self.columns, index);
+        let mut signs = find_cell_signs(column, cell);
+
+        if column.is_some_and(|column| column.is_quotation) {
+            // "Confidential" in a lure is the attacker's word. A classification mark still needs review.
+            signs.suspected = signs.suspected.filter(|tlp| *tlp == Tlp::Red);
+        } else if meaning == ColumnMeaning::Ignore && signs.is_empty() && prose::is_unread_remark(cell) {
+            self.row.unread.push(cell.to_owned());
+        }
+
+        if let Some(column) = column
+            && is_distribution_column(column)
+        {
+            let level = parse_distribution(cell, is_group_id(&column.header));
+            self.row.distribution = self.row.distribution.into_iter().chain(level).min();
+
+            // A cell that is understood as a distribution level is not also an unclear restriction.
+            let is_unlimited = UNLIMITED_DISTRIBUTIONS.contains(&cell.to_lowercase().as_str());
+            if (level.is_some() && signs.tlp.is_none()) || is_unlimited || cell.parse::<f64>().is_ok() {
+                signs = RestrictionSigns::default();
+            }
+        }
+
+        // A cell such as `Amber (Austria only)` restricts more than its TLP level does, so a person must read it.
+        let is_label = column.is_some_and(|column| column.is_label_field);
+        if is_label && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell) {
+            self.row.unread.push(cell.to_owned());
+        }
+        self.add_signs(signs);
+    }
+
+    fn read_content(&mut self, index: usize, cell: &str) {
+        use ColumnMeaning::{Category, Date, FirstSeen, Ignore, Label, LastSeen, Type, ValidUntil};
+        let Some(column) = self.columns.get(index) else { return self.add_short_remark(cell) };
+
+        match column.meaning {
+            ColumnMeaning::Values(hint) => self.read_values(index, column, cell, hint),
+            ColumnMeaning::Comment => self.read_comment(cell),
+            ColumnMeaning::Victim => self.read_victim(column, cell),
+            ColumnMeaning::Detection => self.row.to_ids = parse_flag(cell).or(self.row.to_ids),
+            ColumnMeaning::Benign => self.row.is_benign |= parse_flag(cell) == Some(true),
+            Date | FirstSeen | LastSeen | ValidUntil => self.read_date(column.meaning, cell),
+            Label if column.decided_by == "option" => self.add_signs(signs::in_field("TLP", cell)),
+            Category | Type | Ignore | Label => self.add_short_remark(cell),
+            ColumnMeaning::RangeEnd | ColumnMeaning::Distribution => {}
+        }
+    }
+
+    /// Adds the values in a cell to the row, as victims if the row's category or the section's heading says so.
+    fn read_values(&mut self, index: usize, column: &Column, cell: &str, hint: TypeHint) {
+        let range_end = match column_meaning(self.columns, index + 1) {
+            ColumnMeaning::RangeEnd => self.cells.get(index + 1).filter(|end| !is_blank(end)),
+            _ => None,
+        };
+        let (entries, remark) = parse_values(cell, range_end, hint, self.stated_type, self.section.hint());
+        if entries.is_empty() && self.stated_type.exact != Some(TypeHint::Reference) {
+            self.unread = Some(cell.to_owned());
+        }
+
+        // A file can be called `Confidential report.docx`, so only clear labels count inside a value.
+        if !entries.is_empty() && remark.is_empty() && cell.contains(' ') {
+            self.add_signs(RestrictionSigns { suspected: None, ..signs::in_cell(cell) });
+        } else {
+            self.add_signs(in_remark(&remark));
+        }
+        if !entries.is_empty() && prose::is_unread_remark(&remark) {
+            self.row.unread.push(remark.clone());
+        }
+        self.remarks.push(remark);
+
+        for mut entry in entries {
+            if let Some(role) = self.host_role {
+                entry = row_category::apply(role, column, entry, self.is_abuse_report);
+            }
+            if self.section.is_of_victims() && !column.is_hostile {
+                entry = entry.of_victim();
+            }
+            self.row.entries.push(entry);
+        }
+    }
+
+    fn read_comment(&mut self, cell: &str) {
+        // In a shifted row this may be the text of another column, so it is not shared.
+        if self.is_shifted {
+            return self.add_signs(in_remark(cell));
+        }
+
+        self.row.comment_signs = self.row.comment_signs.and(in_remark(cell));
+        if !self.row.comment.is_empty() {
+            self.row.comment.push_str("; ");
+        }
+        self.row.comment.push_str(cell);
+        self.remarks.push(cell.to_owned());
+    }
+
+    /// Reads a cell that either names a victim, or says with "yes" that the row's values are a victim's.
+    fn read_victim(&mut self, column: &Column, cell: &str) {
+        if parse_flag(cell) == Some(true) && !cell.starts_with('1') {
+            self.remarks.push("victim".to_owned());
+            return;
+        }
+
+        // Skip the destination of an infected host: it is a sinkhole or the attacker's server, not another victim.
+        let has_infected_host = self.host_role == Some(HostRole::Victim) && !self.row.entries.is_empty();
+        if !(has_infected_host && column.is_destination()) {
+            self.victims.extend(parse_victims(cell));
+        }
+    }
+
+    fn read_date(&mut self, meaning: ColumnMeaning, cell: &str) {
+        let row = &mut self.row;
+        match (date::read(cell), meaning) {
+            // The time of day, beside a column with the day.
+            (None, _) if cell.chars().all(|c| c.is_ascii_digit() || c == ':') && cell.contains(':') => {}
+            (None, _) if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.to_owned()),
+            (time, ColumnMeaning::Date) => row.date = row.date.max(time),
+            (time, ColumnMeaning::FirstSeen) => row.first_seen = time,
+            (time, ColumnMeaning::ValidUntil) => row.valid_until = time.map(|time| date::end(cell, time)),
+            (time, _) => row.last_seen = row.last_seen.into_iter().chain(time).min(),
+        }
+    }
+
+    fn add_short_remark(&mut self, cell: &str) {
+        if cell.split_whitespace().nth(ROLE_WORDS_MAX).is_some() {
+            return;
+        }
+
+        // MISP's category for victims.
+        let remark = if cell.eq_ignore_ascii_case("Targeting data") { "victim" } else { cell };
+        self.remarks.push(remark.to_owned());
+    }
+}
+
+fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
+    match column {
+        // `C2` is also a level of confidentiality.
+        Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => RestrictionSigns::default(),
+        Some(column) if column.is_label_field && !(is_group_id(&column.header) && is_blank(cell)) => {
+            handling::read(&column.header, cell)
+        }
+        // These are searched when their content is read.
+        Some(Column { meaning: ColumnMeaning::Values(_) | ColumnMeaning::Comment, .. }) => RestrictionSigns::default(),
+        _ => in_remark(cell),
+    }
+}
+
+fn is_distribution_column(column: &Column) -> bool {
+    (column.is_label_field && column.header.to_lowercase().contains("distrib"))
+        || is_group_id(&column.header)
+        || column.meaning == ColumnMeaning::Distribution
+}
+
+#[derive(Clone, Copy, Default)]
+struct StatedRowType {
+    exact: Option<TypeHint>,
+    /// The type that it mentions among other words.
+    topic: Option<TypeHint>,
+    is_third_party: bool,
+}
+
+impl StatedRowType {
+    fn from_cell(cell: &str) -> Self {
+        if cell.is_empty() {
+            return Self::default();
+        }
+        let exact = TypeHint::of_type(cell);
+        let words = words(cell);
+        Self { exact, topic: exact.or_else(|| TypeHint::topic(&words)), is_third_party: hint::is_third_party(&words) }
+    }
+}
+
+/// Parses the values of a cell, and returns them with the text after them.
+fn parse_values(
+    cell: &str,
+    range_end: Option<&String>,
+    column_hint: TypeHint,
+    stated: StatedRowType,
+    heading_hint: TypeHint,
+) -> (Vec<ListValue>, String) {
+    // The type that the row states refines that of the column.
+    let hint = match (column_hint, stated.exact) {
+        (TypeHint::Any, Some(stated)) => stated,
+        (TypeHint::Digest | TypeHint::Address, Some(stated)) if stated != TypeHint::File => stated,
+        _ => column_hint,
+    };
+    if let Some(end) = range_end {
+        return (range::of_cells(cell, end, hint).unwrap_or_default(), String::new());
+    }
+
+    let text = line::respaced(cell);
+    let values = match (hint, stated.topic.unwrap_or(heading_hint)) {
+        (TypeHint::Digest, exact @ (TypeHint::Certificate | TypeHint::Type(_))) => cell::leading(&text, exact),
+        // A URL in the indicator column is an indicator, whatever the heading says.
+        (TypeHint::Any, TypeHint::Reference) => cell::leading(&text, TypeHint::Any),
+        (TypeHint::Any, topic) => cell::leading(&text, topic),
+        (hint, _) => cell::stated(&text, hint),
+    };
+
+    // A column of certificates can also name their subjects.
+    let entries = values.entries.into_iter().filter(|entry| hint != TypeHint::Certificate || entry.is_digest());
+    let announced = entries.map(|entry| ListValue { is_announced: true, ..entry });
+    (announced.collect(), values.rest.to_owned())
+}
+
+/// Reads a victim cell. Victims are added to the event, so that the detectors also find them in comments.
+pub(super) fn parse_victims(cell: &str) -> Vec<ListValue> {
+    let mut entries = cell::leading(cell, TypeHint::Any).entries;
+    entries.retain(|entry| !entry.is_digest());
+    let may_be_name = VICTIM_BYTES.contains(&cell.len()) && cell.contains(char::is_alphabetic);
+    if entries.is_empty() && may_be_name && parse_flag(cell).is_none() {
+        entries.push(ListValue::new("text", cell.to_owned()));
+    }
+    entries.into_iter().map(ListValue::of_victim).collect()
+}
+
+fn parse_flag(cell: &str) -> Option<bool> {
+    let word = Some(words(cell).join(".")).filter(|word| !word.is_empty())?;
+    if is_in(YES, &word) { Some(true) } else { is_in(NO, &word).then_some(false) }
+}
+
+fn is_group_id(header: &str) -> bool {
+    header.eq_ignore_ascii_case("sharing_group_id")
+}
+
+/// The MISP distribution level, if it restricts. A sharing group id is meaningless outside its server, so it maps to 0.
+fn parse_distribution(cell: &str, is_group_id: bool) -> Option<u8> {
+    match cell.to_lowercase().trim_end_matches(".0") {
+        "0" | "none" if is_group_id => None,
+        _ if is_group_id => Some(0),
+        level if UNLIMITED_DISTRIBUTIONS.contains(&level) => None,
+        "2" | "connected communities" => Some(2),
+        "1" | "this community only" => Some(1),
+        "your organisation only" | "your organization only" | "sharing group" => Some(0),
+        other => other.parse::<i64>().is_ok().then_some(0),
+    }
+}

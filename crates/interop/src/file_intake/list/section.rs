@@ -1,0 +1,153 @@
+//! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
+
+use super::category;
+use super::hint::{self, TypeHint, has_any, words};
+use super::line::{ROLE_WORDS_MAX, is_comment, without_bullet};
+use super::prose::key_and_value;
+use crate::formats::signs;
+
+/// Maximum words in a heading that has neither markup nor a colon.
+const TITLE_WORDS_MAX: usize = 8;
+/// A sentence with one of these announces the link below it.
+const REPORT_WORDS: &str = "analysis article available blog blogpost details paper post report whitepaper";
+
+#[derive(Default)]
+pub(super) struct SectionContext {
+    hint: TypeHint,
+    pub(super) is_benign: bool,
+    victims: Option<VictimHeading>,
+    /// Whether the heading calls the values the attacker's.
+    pub(super) is_of_attackers: bool,
+    /// Whether the line follows a mail's closing phrase or `-- `.
+    pub(super) is_signature: bool,
+    /// Whether any content has followed the last heading.
+    has_content: bool,
+    /// Whether the previous line announces a link, as "Details are in our blog post:" does.
+    expects_link: bool,
+    /// Whether the last line is an unfinished sentence about URLs, which the next line may complete.
+    announces_urls: bool,
+}
+
+/// A heading that names victims.
+struct VictimHeading {
+    /// Its depth in Markdown or AsciiDoc.
+    depth: usize,
+    /// Whether it has subheadings, such as `IP addresses:`, which then do not end it. Unknown until the next line.
+    has_subheadings: Option<bool>,
+}
+
+/// The number of `#` or `=` before a heading.
+pub(super) fn depth(line: &str) -> usize {
+    line.len() - line.trim_start_matches(['#', '=']).len()
+}
+
+/// Whether a line without values is a heading.
+pub(super) fn is_title(line: &str) -> bool {
+    let is_short = line.split_whitespace().nth(TITLE_WORDS_MAX).is_none();
+    let is_statement = key_and_value(line).is_some_and(|(key, value)| !key.is_empty() && !value.is_empty());
+    line.trim_end_matches('*').ends_with(':')
+        || depth(line) > 1
+        || is_short && (is_comment(line) || without_bullet(line).len() == line.len() && !is_statement)
+}
+
+impl SectionContext {
+    pub(super) const fn hint(&self) -> TypeHint {
+        if self.expects_link { TypeHint::Reference } else { self.hint }
+    }
+
+    pub(super) const fn is_of_victims(&self) -> bool {
+        self.victims.is_some()
+    }
+
+    /// Processes a heading, and returns whether any word was recognised.
+    pub(super) fn title(&mut self, line: &str) -> bool {
+        let words = words(line);
+        let depth = depth(line);
+        let topic = TypeHint::topic(&words);
+        let is_hostile = hint::is_hostile(&words);
+        self.update_type_hint(topic);
+
+        // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
+        let is_subheading =
+            !self.has_content || (TypeHint::named(&words) == Some(TypeHint::Digest) && words.len() == 1);
+        self.is_benign = hint::is_benign(&words) || (self.is_benign && is_subheading && !is_hostile);
+        self.is_of_attackers = category::names_attackers(&words)
+            || self.is_of_attackers && is_subheading && TypeHint::named(&words).is_some();
+
+        // A signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
+        let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
+        let is_list_heading = is_hostile || (topic.is_some() && is_plural);
+        if is_list_heading && (line.ends_with(':') || depth > 0) {
+            self.is_signature = false;
+        }
+
+        // A section of victims ends at a heading about the attacker, or at one that is not its subheading.
+        if let Some(victims) = &mut self.victims {
+            let has_subheadings = *victims.has_subheadings.get_or_insert(true);
+            let is_peer = depth > 1 && depth <= victims.depth;
+            let is_new_topic = topic.is_some() && !has_subheadings && depth <= victims.depth;
+            if is_hostile || is_peer || is_new_topic {
+                self.victims = None;
+            }
+        }
+
+        // A wrapped sentence is not a victim heading: "These are the URLs that receive data about the" / "compromised system:".
+        let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
+        let names_victims = signs::names_victim(line)
+            || category::heads_victims(&words)
+            || !continues && hint::names_others_machines(&words);
+        if names_victims {
+            self.victims = Some(VictimHeading { depth, has_subheadings: None });
+        }
+
+        self.expects_link = topic.is_none() && line.ends_with(':') && has_any(&words, REPORT_WORDS);
+        self.has_content = false;
+        topic.is_some() || names_victims || self.is_benign
+    }
+
+    /// Takes the type that a heading mentions, unless a heading directly above it was more specific.
+    fn update_type_hint(&mut self, topic: Option<TypeHint>) {
+        let is_less_specific = match topic {
+            None | Some(TypeHint::Any) => self.hint != TypeHint::Reference,
+            Some(TypeHint::Digest) => matches!(self.hint, TypeHint::Certificate | TypeHint::Type(_)),
+            Some(_) => false,
+        };
+        if self.has_content || !is_less_specific {
+            self.hint = topic.unwrap_or_default();
+        }
+    }
+
+    /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
+    pub(super) fn victim(&mut self) {
+        self.victims.get_or_insert(VictimHeading { depth: 0, has_subheadings: Some(false) });
+    }
+
+    pub(super) fn prose(&mut self, line: &str) {
+        self.content();
+        let words = words(line);
+        self.expects_link = has_any(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
+        self.announces_urls = TypeHint::topic(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
+    }
+
+    /// Processes a file or sheet name, whose last word counts as a heading: `wave_targets`, `c2-certificates`.
+    pub(super) fn name(&mut self, name: &str) {
+        let words = words(name);
+        let Some(last) = words.last() else { return };
+        if words.len() <= ROLE_WORDS_MAX && signs::names_victim(name) {
+            self.title(name);
+        } else if signs::names_victim(last) && last.ends_with('s') && !hint::is_hostile(&words) && words.len() <= 3 {
+            self.title(last);
+        } else if TypeHint::named(std::slice::from_ref(last)) == Some(TypeHint::Certificate) {
+            self.hint = TypeHint::topic(&words).filter(|hint| *hint == TypeHint::Certificate).unwrap_or_default();
+        }
+    }
+
+    pub(super) fn content(&mut self) {
+        self.has_content = true;
+        self.expects_link = false;
+        self.announces_urls = false;
+        if let Some(victims) = &mut self.victims {
+            victims.has_subheadings.get_or_insert(false);
+        }
+    }
+}

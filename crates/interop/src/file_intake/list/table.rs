@@ -1,0 +1,242 @@
+//! Finds the header of a table, and reads its rows.
+
+use super::column::{Column, ColumnChoice, ColumnMeaning, columns, is_abuse_report};
+use super::hint::{self, TypeHint, words};
+use super::labels::restricting;
+use super::line::{self, ROLE_WORDS_MAX, is_comment};
+use super::record::{SEPARATORS, Separator, is_decoration};
+use super::row_reader::{RowReader, TableRow, filled_cells};
+use super::section::SectionContext;
+use super::{cell, handling, prose};
+use crate::formats::intake::IntakeError;
+use crate::formats::intelmq::is_dotted_field;
+use crate::formats::signs::{self, RestrictionSigns};
+
+/// How many rows are sampled to infer the columns.
+const SAMPLED_ROWS: usize = 20;
+const SAMPLED_LINES: usize = 60;
+/// Longer lines are not sampled, so that no line is split many times.
+const SAMPLED_BYTES_MAX: usize = 16 << 10;
+const HEADER_BYTES_MAX: usize = 100;
+/// Maximum words in an unrecognised column header.
+const UNKNOWN_HEADER_WORDS_MAX: usize = 6;
+
+/// A line that can be a header.
+pub(super) struct Header {
+    separator: Separator,
+    pub(super) cells: Vec<String>,
+    /// The number of recognised cells.
+    pub(super) known: usize,
+    pub(super) names_victims: bool,
+}
+
+pub(super) struct Table {
+    pub(super) separator: Separator,
+    pub(super) columns: Vec<Column>,
+    /// The number of recognised header cells.
+    pub(super) known: usize,
+    /// Which columns have had a filled cell.
+    pub(super) filled: Vec<bool>,
+    /// Whether its hosts may be victims unless a row says otherwise.
+    is_abuse_report: bool,
+}
+
+fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec<String>> + 'l {
+    let is_row = |line: &&&str| line.len() <= SAMPLED_BYTES_MAX && !is_comment(line) && !is_decoration(line);
+    let lines = lines.iter().take(SAMPLED_LINES).filter(is_row);
+    let rows = lines.take_while(move |line| separator != Separator::Bars || !line.starts_with(['=', '[']));
+    rows.map(move |line| if separator.divides(line) { separator.split(line) } else { vec![(*line).to_owned()] })
+        .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
+}
+
+/// The restriction hints in cells that may be one sentence, split at its commas.
+fn in_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
+    cells.fold(RestrictionSigns::default(), |all, cell| {
+        let suspected = signs::in_list_cell(cell).suspected;
+        all.and(signs::in_text(cell)).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
+    })
+}
+
+fn has_value_cell(row: &[String]) -> bool {
+    row.iter().any(|cell| cell::is_values(cell))
+}
+
+/// Whether one of the first three rows has a value.
+fn begins_with_value_rows(lines: &[&str], separator: Separator) -> bool {
+    rows(lines, separator).take(3).any(|row| has_value_cell(&row))
+}
+
+fn is_sentence(text: &str) -> bool {
+    text.trim_end().ends_with(['.', '!', '?']) && text.split_whitespace().nth(UNKNOWN_HEADER_WORDS_MAX).is_some()
+}
+
+/// Whether a cell of `line` can be a column's name. It must not be a value, although `source.ip` looks like one.
+fn can_be_column_name(text: &str, line: &str) -> bool {
+    if text.len() > HEADER_BYTES_MAX {
+        return false;
+    }
+    if cell::leading(text, TypeHint::Any).entries.is_empty() || (is_dotted_field(text) && line.contains("source.")) {
+        return true;
+    }
+
+    let words = words(text);
+    TypeHint::named(&words).is_some() && !text.contains(['/', '[']) && !hint::is_hostile(&words)
+}
+
+impl Header {
+    /// The first of these lines as a header, with the separator that gives the most known names.
+    pub(super) fn of(lines: &[&str]) -> Option<Self> {
+        let (first, below) = lines.split_first().filter(|(first, _)| first.len() <= SAMPLED_BYTES_MAX)?;
+        // `#` can be the name of the first column.
+        let is_commented = is_comment(first) && !first.get(1..).is_some_and(|rest| rest.starts_with([',', ';', '\t']));
+        let text = if is_commented { first.trim_start_matches(['#', '/', ';', '!', ' ']) } else { first };
+        let candidates = SEPARATORS.into_iter().rev().filter(|separator| separator.divides(text));
+        let headers = candidates.filter_map(|separator| Self::with(text, below, separator, is_commented));
+        headers.max_by_key(|header| (header.known, header.separator != Separator::Spaces, header.cells.len()))
+    }
+
+    /// Splits a line at `separator`, and judges by its cells and the lines `below` whether it is a table's header.
+    fn with(text: &str, below: &[&str], separator: Separator, is_commented: bool) -> Option<Self> {
+        let cells = separator.split(text);
+        let names: Vec<&String> = cells.iter().filter(|cell| !cell.is_empty()).collect();
+        let has_bars = separator == Separator::Bars;
+        let cells_min = if has_bars { 1 } else { 2 };
+        if names.len() < cells_min || !names.iter().all(|cell| can_be_column_name(cell, text)) {
+            return None;
+        }
+
+        let meanings: Vec<ColumnMeaning> = names.iter().filter_map(|cell| ColumnMeaning::of(cell)).collect();
+        let names_victims = meanings.contains(&ColumnMeaning::Victim);
+        let next_row = rows(below, separator).next()?;
+        let has_same_width = next_row.len() == cells.len();
+
+        // A sentence such as "During the infection, victims are asked for their password." is not a header.
+        if is_sentence(text) && !has_bars && !begins_with_value_rows(below, separator) {
+            return None;
+        }
+
+        let is_header = if meanings.iter().any(|meaning| meaning.has_values()) || names_victims {
+            // It names a column of values, so the rows below need not match it exactly.
+            let is_divided = || rows(below, separator).take(3).any(|row| row.len() != 1);
+            let is_fully_known = meanings.len() == names.len() && !is_commented && separator != Separator::Spaces;
+            let is_mostly_known = names_victims || 2 * meanings.len() > names.len();
+            has_bars
+                || has_same_width
+                || is_mostly_known && !is_commented && is_divided()
+                || is_fully_known && meanings.contains(&ColumnMeaning::Comment)
+        } else {
+            // Otherwise only the layout can show that it is a header.
+            let is_short = names.iter().all(|cell| words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
+            let is_underlined = has_bars && below.first().is_some_and(|line| line.contains("--"));
+            is_underlined || has_same_width && is_short && !is_commented && has_value_cell(&next_row)
+        };
+
+        is_header.then_some(Self { separator, known: meanings.len(), names_victims, cells })
+    }
+
+    /// Header cells that need review, because the line may really be a sentence with commas.
+    pub(super) fn unread(&self) -> impl Iterator<Item = &String> {
+        let words_max = if self.known == 0 { 2 } else { ROLE_WORDS_MAX };
+        let is_prose =
+            move |cell: &str| prose::is_unread_remark(cell) || cell.split_whitespace().nth(words_max).is_some();
+        self.cells.iter().filter(move |cell| is_prose(cell) && !prose::is_understood(cell, ""))
+    }
+
+    /// Restriction hints for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
+    pub(super) fn signs(&self) -> RestrictionSigns {
+        let is_field = |cell: &&String| {
+            matches!(ColumnMeaning::of(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
+        };
+        in_sentence(self.cells.iter().filter(|cell| !is_field(cell)))
+    }
+}
+
+impl Table {
+    pub(super) fn new(header: &Header, below: &[&str], choices: &[ColumnChoice]) -> Result<Self, IntakeError> {
+        let sample: Vec<_> = rows(below, header.separator)
+            .filter(|row| row.len() > 1 || header.cells.len() == 1)
+            .take(SAMPLED_ROWS)
+            .collect();
+        let columns = columns(&header.cells, &sample, choices)?;
+        Ok(Self::of(header.separator, columns, header.known, &sample))
+    }
+
+    fn of(separator: Separator, columns: Vec<Column>, known: usize, sample: &[Vec<String>]) -> Self {
+        let is_abuse_report = is_abuse_report(&columns, sample);
+        Self { separator, filled: vec![false; columns.len()], columns, known, is_abuse_report }
+    }
+
+    /// Detects a headerless table at the start of `lines`: most lines must have the separator, and more than just values.
+    pub(super) fn without_header(lines: &[&str], choices: &[ColumnChoice]) -> Result<Option<Self>, IntakeError> {
+        let Some(first) = lines.first().filter(|first| first.len() <= SAMPLED_BYTES_MAX) else { return Ok(None) };
+        let (first, _) = line::without_remark(first);
+
+        for separator in SEPARATORS {
+            if separator == Separator::Spaces || !separator.divides(first) {
+                continue;
+            }
+
+            let cells = separator.split(first);
+            // `http://evil.example/?a=1,2` and `192.0.2.1|443` are single values.
+            let is_one_value = cell::is_values(first)
+                && (first.contains(['?', '|']) || cells.iter().all(|cell| cell.is_empty() || cell::is_values(cell)));
+            if !has_value_cell(&cells) || is_one_value && separator != Separator::Bars {
+                continue;
+            }
+
+            let sample: Vec<_> = rows(lines, separator).take(SAMPLED_ROWS).collect();
+            let divided: Vec<_> = sample.iter().filter(|row| row.len() > 1).cloned().collect();
+            if separator == Separator::Bars || 2 * divided.len() > sample.len() {
+                let width = divided.iter().map(Vec::len).max().unwrap_or(0).max(cells.len());
+                let sample = if divided.is_empty() { &sample } else { &divided };
+                let columns = columns(&vec![String::new(); width], sample, choices)?;
+                let has_values = columns.iter().any(|column| column.meaning.has_values());
+                if !has_values {
+                    return Ok(None);
+                }
+                return Ok(Some(Self::of(separator, columns, 0, sample)));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn has(&self, meaning: ColumnMeaning) -> bool {
+        self.columns.iter().any(|column| column.meaning == meaning)
+    }
+
+    pub(super) fn has_header(&self) -> bool {
+        self.columns.iter().any(|column| !column.header.is_empty())
+    }
+
+    /// Reads a row below the headings of a section.
+    pub(super) fn row(&mut self, cells: &[String], section: &SectionContext) -> TableRow {
+        let parsed = RowReader::new(&self.columns, cells, section, self.is_abuse_report).read_cells();
+        if !parsed.row.entries.is_empty() {
+            for (index, _) in filled_cells(&self.columns, cells) {
+                if let Some(is_filled) = self.filled.get_mut(index) {
+                    *is_filled = true;
+                }
+            }
+        }
+        parsed
+    }
+
+    /// The restrictions that a row without values imposes on other rows. The TLP cell of a mistyped indicator is ignored.
+    pub(super) fn heading_signs(&self, cells: &[String]) -> RestrictionSigns {
+        let filled: Vec<(usize, &String)> = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()).collect();
+        let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
+        let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
+        match filled.as_slice() {
+            [(_, cell)] => signs::in_list_cell(cell),
+            [(_, key), (at, value)] if is_words || !is_label(*at) => {
+                let is_field = signs::field_kind(key).is_some();
+                let pair = if is_field { signs::in_field(key, value) } else { signs::in_list_cell(key) };
+                pair.and(signs::in_list_cell(value)).and(handling::in_line(key, value).unwrap_or_default())
+            }
+            _ => {
+                let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
+                restricting(in_sentence(counted.map(|(_, cell)| *cell)))
+            }
+        }
+    }
+}

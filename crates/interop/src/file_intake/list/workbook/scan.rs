@@ -1,0 +1,289 @@
+//! Pre-scans a spreadsheet's XML to bound what `calamine` would allocate, and to find hidden rows, which it does not report.
+
+use std::collections::{HashMap, HashSet};
+use std::io::{BufReader, Cursor};
+use std::ops::Range;
+
+use quick_xml::XmlVersion;
+use quick_xml::events::{BytesStart, Event};
+use zip::ZipArchive;
+
+use super::{CELLS_MAX, LIST_BYTES_MAX, SHEETS_MAX, too_large, too_many_cells, too_much_text, unreadable};
+use crate::formats::intake::IntakeError;
+
+/// Maximum elements in the styles, themes, relationships and sheet list. Excel allows 65,490 cell styles.
+const SETTINGS_MAX: usize = 400_000;
+/// Maximum size of a style element. The library copies font names and number formats into every style that uses them.
+const STYLE_BYTES_MAX: usize = 600;
+
+/// Sorted ranges of row numbers, starting at 1.
+#[derive(Default)]
+pub(in crate::file_intake::list) struct HiddenRows(Vec<Range<usize>>);
+
+impl HiddenRows {
+    pub(in crate::file_intake::list) fn contains(&self, row: usize) -> bool {
+        self.0.get(self.0.partition_point(|rows| rows.end <= row)).is_some_and(|rows| rows.contains(&row))
+    }
+}
+
+type Package<'f> = ZipArchive<Cursor<&'f [u8]>>;
+
+fn each_event(
+    package: &mut Package<'_>,
+    index: usize,
+    visit: &mut dyn FnMut(Event<'_>) -> Result<(), IntakeError>,
+) -> Result<(), IntakeError> {
+    let mut reader = quick_xml::Reader::from_reader(BufReader::new(package.by_index(index).map_err(unreadable)?));
+    reader.config_mut().expand_empty_elements = true;
+    let mut buffer = Vec::new();
+    loop {
+        buffer.clear();
+        match reader.read_event_into(&mut buffer).map_err(unreadable)? {
+            Event::Eof => return Ok(()),
+            event => visit(event)?,
+        }
+    }
+}
+
+fn attribute(element: &BytesStart<'_>, local_name: &str) -> Option<String> {
+    let mut attributes = element.attributes();
+    let found =
+        attributes.with_checks(false).map_while(Result::ok).find(|it| it.key.local_name().as_ref() == local_name)?;
+    found.normalized_value(XmlVersion::Implicit1_0).ok().map(String::from)
+}
+
+/// The largest number in the attributes of this name, whatever their prefix; by default 1.
+fn count(element: &BytesStart<'_>, local_name: &str) -> Result<usize, IntakeError> {
+    let mut count = 1;
+    for attribute in element.attributes().with_checks(false) {
+        let attribute = attribute.map_err(unreadable)?;
+        if attribute.key.local_name().as_ref() == local_name {
+            count = attribute.value.parse::<u32>().map_err(unreadable)?.max(count);
+        }
+    }
+    Ok(count as usize)
+}
+
+fn part_names(package: &Package<'_>) -> Vec<String> {
+    package.file_names_raw().map(|name| String::from_utf8_lossy(name).to_lowercase().replace('\\', "/")).collect()
+}
+
+/// The hidden rows of each sheet of an `.xlsx` file.
+pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
+    let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
+    let names = part_names(&package);
+    let SheetDirectory { sheets, targets } = read_sheet_directory(&mut package, &names)?;
+    if sheets.len() > SHEETS_MAX {
+        return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+    }
+
+    let mut hidden = HashMap::new();
+    let mut seen = HashSet::new();
+    for (sheet, id) in sheets {
+        let target = targets.get(&id).map(|target| target.trim_start_matches('/').to_lowercase()).unwrap_or_default();
+        let index = match names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target)) {
+            // Sheets that share a part would multiply the work.
+            Some(index) if seen.insert(index) => index,
+            _ => return Err(unreadable("a sheet's XML file is missing or shared with another sheet")),
+        };
+        hidden.insert(sheet, read_hidden_rows(&mut package, index)?);
+    }
+    Ok(hidden)
+}
+
+struct SheetDirectory {
+    /// The name and the relationship id of each sheet.
+    sheets: Vec<(String, String)>,
+    /// The path of a part, by its relationship id.
+    targets: HashMap<String, String>,
+}
+
+/// Lists the sheets of an `.xlsx` file, and refuses one whose styles and settings would take too much memory.
+fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<SheetDirectory, IntakeError> {
+    let mut sheets = Vec::new();
+    let mut targets = HashMap::new();
+    let mut settings = 0;
+
+    for (index, name) in names.iter().enumerate() {
+        let is_styles = name.ends_with("styles.xml") || name.ends_with("theme1.xml");
+        if !is_styles && !name.ends_with("workbook.xml") && !name.ends_with("workbook.xml.rels") {
+            continue;
+        }
+
+        each_event(package, index, &mut |event| {
+            let Event::Start(element) = event else { return Ok(()) };
+
+            // The library copies font names and number formats into every style that uses them.
+            settings += 1;
+            let is_copied = is_styles && ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref());
+            if settings > SETTINGS_MAX || is_copied && element.len() > STYLE_BYTES_MAX {
+                return Err(too_large("the supported number or size of styles and settings"));
+            }
+
+            match element.local_name().as_ref() {
+                "sheet" => sheets.extend(attribute(&element, "name").zip(attribute(&element, "id"))),
+                "Relationship" => targets.extend(attribute(&element, "Id").zip(attribute(&element, "Target"))),
+                _ => {}
+            }
+            Ok(())
+        })?;
+    }
+    Ok(SheetDirectory { sheets, targets })
+}
+
+fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRows, IntakeError> {
+    let mut rows = Vec::new();
+    let mut number = 0usize;
+    each_event(package, index, &mut |event| {
+        if let Event::Start(row) = event
+            && row.local_name().as_ref() == "row"
+        {
+            number = attribute(&row, "r").and_then(|r| r.parse::<u32>().ok()).map_or(number + 1, |r| r as usize);
+            let is_hidden = attribute(&row, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
+            if is_hidden {
+                rows.push(number..number + 1);
+            }
+        }
+        if rows.len() > CELLS_MAX { Err(too_many_cells()) } else { Ok(()) }
+    })?;
+
+    rows.sort_by_key(|rows| rows.start);
+    Ok(HiddenRows(rows))
+}
+
+/// The hidden rows of each sheet of an `.ods` file. The library expands repeated rows and cells, so they are counted first.
+pub(super) fn open_document(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
+    let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
+    let mut content = OdsSizeScanner::default();
+    for (index, _) in part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml") {
+        each_event(&mut package, index, &mut |event| content.visit(&event))?;
+    }
+    Ok(content.hidden)
+}
+
+/// The size of the tables in `content.xml`, with repetitions expanded.
+#[derive(Default)]
+struct OdsSizeScanner {
+    hidden: HashMap<String, HiddenRows>,
+    sheet: Option<String>,
+    /// The rows of the sheet so far, and the last row and column with a value.
+    rows: usize,
+    last_filled_row: usize,
+    last_filled_column: usize,
+    /// The repetitions of the open row and cell, and the cells of that row so far.
+    row: Option<usize>,
+    cell: Option<usize>,
+    columns: usize,
+    /// The areas of the earlier sheets.
+    area: usize,
+    /// The cells that the library buffers, which include the empty ones before the last of a row.
+    buffered: usize,
+    last_column: usize,
+    bytes: usize,
+}
+
+impl OdsSizeScanner {
+    fn visit(&mut self, event: &Event<'_>) -> Result<(), IntakeError> {
+        match event {
+            Event::Start(element) => self.start(element)?,
+            Event::Text(text) => self.text(text.len()),
+            Event::GeneralRef(_) => self.text(4),
+            Event::End(element) => self.end_element(element.name().as_ref()),
+            _ => {}
+        }
+
+        if self.total_area().max(self.buffered + self.last_column) > CELLS_MAX {
+            return Err(too_many_cells());
+        }
+        if self.bytes > LIST_BYTES_MAX {
+            return Err(too_much_text());
+        }
+        if self.hidden.len() > SHEETS_MAX {
+            return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
+        match element.name().as_ref() {
+            "table:table" if self.sheet.is_none() => {
+                let name = attribute(element, "name").unwrap_or_default();
+                self.hidden.entry(name.clone()).or_default();
+                self.sheet = Some(name);
+            }
+            "table:table-row" if self.row.is_none() => self.start_row(element)?,
+            "table:table-cell" | "table:covered-table-cell" if self.cell.is_none() => self.start_cell(element)?,
+            "table:table" | "table:table-row" | "table:table-cell" | "table:covered-table-cell" => {
+                return Err(unreadable("it has a table inside a table"));
+            }
+            "text:s" => self.text(count(element, "c")?),
+            _ => self.text(1),
+        }
+        Ok(())
+    }
+
+    fn start_row(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
+        let first = self.rows + 1;
+        let repeats = count(element, "number-rows-repeated")?;
+        self.rows += repeats;
+        self.row = Some(repeats);
+        self.columns = 0;
+        self.buffered += 1;
+
+        let is_hidden = attribute(element, "visibility").is_some_and(|visibility| visibility != "visible");
+        if is_hidden
+            && let Some(sheet) = &self.sheet
+            && let Some(rows) = self.hidden.get_mut(sheet)
+        {
+            rows.0.push(first..first + repeats);
+        }
+        Ok(())
+    }
+
+    fn start_cell(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
+        let repeats = count(element, "number-columns-repeated")?;
+        self.cell = Some(repeats);
+        self.last_column = self.columns;
+        self.columns += repeats;
+
+        let mut attributes = element.attributes();
+        let is_value = |key: &str| key.starts_with("office:") || key == "table:formula" || key.ends_with("value-type");
+        if !attributes.with_checks(false).map_while(Result::ok).any(|attribute| is_value(attribute.key.as_ref())) {
+            return Ok(());
+        }
+
+        self.last_filled_row = self.rows;
+        self.last_filled_column = self.last_filled_column.max(self.columns);
+        self.last_column = self.columns;
+        let values = ["string-value", "date-value", "time-value", "formula"];
+        self.text(values.iter().filter_map(|name| attribute(element, name)).map(|value| value.len()).sum());
+        Ok(())
+    }
+
+    fn end_element(&mut self, name: &str) {
+        match name {
+            "table:table" => {
+                self.area = self.total_area();
+                self.sheet = None;
+                self.rows = 0;
+                self.last_filled_row = 0;
+                self.last_filled_column = 0;
+            }
+            "table:table-row" => {
+                self.buffered += std::mem::take(&mut self.last_column);
+                self.row = None;
+            }
+            "table:table-cell" | "table:covered-table-cell" => self.cell = None,
+            _ => {}
+        }
+    }
+
+    fn text(&mut self, bytes: usize) {
+        let copies = self.row.unwrap_or(0).saturating_mul(self.cell.unwrap_or(0));
+        self.bytes = self.bytes.saturating_add(bytes.saturating_mul(copies));
+    }
+
+    const fn total_area(&self) -> usize {
+        self.area.saturating_add(self.last_filled_row.saturating_mul(self.last_filled_column))
+    }
+}

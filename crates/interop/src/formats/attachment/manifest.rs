@@ -1,0 +1,196 @@
+//! The fields of a manifest, and their rules.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Serialize};
+
+use crate::formats::alert::{FieldErrors, Geometry, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
+use crate::values::vocabulary::vocabulary;
+
+/// Media type of manifests.
+pub const ATTACHMENT_MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
+/// Maximum size of an attachment's content.
+pub const ATTACHMENT_BYTES_MAX: u64 = 64 << 30;
+/// Maximum length of a file name or media type.
+pub const NAME_BYTES_MAX: usize = 255;
+
+vocabulary! {
+    /// What an attachment holds.
+    #[derive(Default)]
+    AttachmentKind {
+        /// Pictures or video, for example from a satellite.
+        Imagery = "imagery",
+        /// Captured network traffic.
+        Capture = "capture",
+        /// A sensor's recording.
+        Sensor = "sensor",
+        /// A sample of malware, or an image of a disk or of memory.
+        Sample = "sample",
+        /// Anything else.
+        #[default]
+        Other = "other",
+    }
+}
+
+impl AttachmentKind {
+    /// Whether policy treats it as raw telemetry, which goes only to named hubs.
+    pub const fn is_telemetry(self) -> bool {
+        matches!(self, Self::Capture | Self::Sensor)
+    }
+}
+
+/// What a publisher says about a file. Policy may withhold its texts, which are then empty.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct AttachmentDescription {
+    /// A one-line summary.
+    #[serde(default)]
+    pub title: String,
+    /// The file name, without a directory. It is untrusted if it comes from another hub: check it before using it in a path.
+    #[serde(default)]
+    pub name: String,
+    /// Such as `image/tiff`. It is only shown: content is served as `application/octet-stream`.
+    pub media_type: String,
+    /// The kind of content.
+    pub kind: AttachmentKind,
+    /// Hyphenated UUID of the object that it belongs to, such as an alert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<String>,
+    /// When it was recorded, in POSIX seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded_at: Option<u64>,
+    /// The terms under which it may be used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub licence: Option<String>,
+    /// The position or area that it shows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub geometry: Option<Geometry>,
+}
+
+impl AttachmentDescription {
+    /// Validates a description before publishing.
+    pub fn faults(&self) -> FieldErrors {
+        let mut faults = self.faults_as_received();
+        faults.require("title", !self.title.trim().is_empty(), "must not be empty");
+        faults.require("name", !self.name.trim().is_empty(), "must not be empty");
+        faults
+    }
+
+    /// Validates a received description. Its title and name may be empty, because policy can remove them.
+    fn faults_as_received(&self) -> FieldErrors {
+        let mut faults = FieldErrors::default();
+        faults.line("title", &self.title, TITLE_CHARS_MAX);
+
+        faults.line("name", &self.name, NAME_BYTES_MAX);
+        if self.name.len() > NAME_BYTES_MAX {
+            faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
+        }
+        let is_path = self.name.contains(['/', '\\']) || matches!(self.name.as_str(), "." | "..");
+        faults.require("name", !is_path, "must be a file name without a directory");
+
+        faults.require(
+            "media_type",
+            is_media_type(&self.media_type),
+            "must be a media type without parameters, such as image/tiff",
+        );
+
+        faults.uuid("about", self.about.as_deref());
+        faults.require("recorded_at", self.recorded_at <= Some(TIME_MAX), "must be in POSIX seconds");
+        faults.line("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
+        if let Some(reason) = self.geometry.as_ref().and_then(Geometry::fault) {
+            faults.add("geometry", reason);
+        }
+        faults
+    }
+}
+
+/// Whether a text has the form `type/subtype`, without parameters.
+fn is_media_type(text: &str) -> bool {
+    let Some((main_type, subtype)) = text.split_once('/') else { return false };
+    is_token(main_type) && is_token(subtype) && text.len() <= NAME_BYTES_MAX
+}
+
+fn is_token(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
+}
+
+/// An attachment, without its key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Its UUID.
+    #[serde(with = "hyphenated")]
+    pub id: ObjectUuid,
+    /// The TLP label.
+    #[serde(with = "tlp_label")]
+    pub tlp: Tlp,
+    /// What its publisher says about it.
+    #[serde(flatten)]
+    pub description: AttachmentDescription,
+    /// Content size in bytes.
+    pub size: u64,
+    /// SHA-256 of the content in lower-case hexadecimal; empty if policy withholds it.
+    #[serde(default)]
+    pub sha256: String,
+    /// The root of the digests of its encrypted chunks.
+    #[serde(with = "digest")]
+    pub root: [u8; 32],
+}
+
+impl Manifest {
+    /// Validates a manifest before publishing.
+    pub fn faults(&self) -> FieldErrors {
+        let mut faults = self.description.faults();
+        faults.0.extend(self.content_faults().0);
+        faults.require("sha256", !self.sha256.is_empty(), "is required");
+        faults
+    }
+
+    /// Validates a received manifest. Its title, name and hash may be missing, because policy can remove them.
+    pub(super) fn is_valid_as_received(&self) -> bool {
+        self.description.faults_as_received().0.is_empty() && self.content_faults().0.is_empty()
+    }
+
+    fn content_faults(&self) -> FieldErrors {
+        let mut faults = FieldErrors::default();
+        faults.require("size", self.size > 0, "the file is empty");
+        if self.size > ATTACHMENT_BYTES_MAX {
+            let max = ATTACHMENT_BYTES_MAX >> 30;
+            faults.add("size", format!("the file has {} bytes; at most {max} GiB are allowed", self.size));
+        }
+        let is_digest = self.sha256.is_empty() || digest::parse(&self.sha256).is_some();
+        faults.require("sha256", is_digest, "must be 64 lower-case hexadecimal digits");
+        faults
+    }
+}
+
+pub(super) mod digest {
+    use data_encoding::HEXLOWER;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn parse(text: &str) -> Option<[u8; 32]> {
+        HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
+    }
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&HEXLOWER.encode(bytes))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {
+        let text = String::deserialize(deserializer)?;
+        parse(&text).ok_or_else(|| D::Error::custom("expected 64 lower-case hexadecimal digits"))
+    }
+}
+
+mod hyphenated {
+    use cresset_protocol::ids::ObjectUuid;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(uuid: &ObjectUuid, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&uuid.hyphenated())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectUuid, D::Error> {
+        ObjectUuid::parse_hyphenated(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,183 @@
+//! An index of the benign names, networks and other values from one source. A miss costs one or two lookups.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::reason::{BenignCategory, BenignReason};
+use crate::values::observable::Observable;
+
+/// What a domain entry keeps off block lists, from least to most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum GuardScope {
+    /// Only the name, as the parent of another entry: blocking a domain also blocks its subdomains.
+    Parent,
+    /// The name and its `www`.
+    Host,
+    /// The name and its subdomains, except those of tenants: names below a public suffix or below shared hosting.
+    Site,
+    /// The name and all its subdomains.
+    Tree,
+    /// Like `Tree`, and every URL on them.
+    TreeAndUrls,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct GuardedName {
+    scope: GuardScope,
+    /// Whether its subdomains belong to tenants.
+    is_shared: bool,
+    category: u32,
+}
+
+#[derive(Debug)]
+struct GuardedNetwork {
+    first: IpAddr,
+    last: IpAddr,
+    prefix_len: u8,
+    category: u32,
+}
+
+/// The entries of one source. Call [`Self::finish`] after the last one is added.
+#[derive(Debug, Default)]
+pub(super) struct GuardIndex {
+    categories: Vec<BenignCategory>,
+    /// Also contains all parents of each name, so a lookup can stop at the first missing label.
+    names: HashMap<Box<str>, GuardedName>,
+    /// Ascending and disjoint.
+    networks: Vec<GuardedNetwork>,
+    others: HashMap<Observable, u32>,
+}
+
+/// The index entries that match a name or its parents.
+#[derive(Default)]
+pub(super) struct NameMatches<'a> {
+    /// An entry for the name itself; one with [`GuardScope::Parent`] only if there is no other.
+    pub(super) exact: Option<(GuardScope, &'a BenignCategory)>,
+    /// A parent entry that guards the name unconditionally.
+    pub(super) parent: Option<(&'a str, &'a BenignCategory)>,
+    /// The nearest parent with [`GuardScope::Site`].
+    pub(super) site: Option<(&'a str, &'a BenignCategory)>,
+    /// An entry with [`GuardScope::TreeAndUrls`] for it or a parent.
+    pub(super) urls: Option<(&'a str, &'a BenignCategory)>,
+    /// The length of the nearest parent that is shared hosting, or 0.
+    pub(super) shared_len: usize,
+}
+
+impl GuardIndex {
+    /// Sets the category of the entries that follow.
+    pub(super) fn begin(&mut self, category: BenignCategory) {
+        self.categories.push(category);
+    }
+
+    /// Adds a value. `scope` applies if it is a name.
+    pub(super) fn add(&mut self, value: &Observable, scope: GuardScope) {
+        match value {
+            Observable::Address(address) => self.add_network((*address).into()),
+            Observable::Network(network) => self.add_network(*network),
+            Observable::Domain(name) => self.add_name(name.as_str(), scope, false),
+            other => {
+                self.others.insert(other.clone(), self.current());
+            }
+        }
+    }
+
+    /// Adds a name in DNS form, which may be a top-level domain.
+    pub(super) fn add_name(&mut self, name: &str, scope: GuardScope, is_shared: bool) {
+        let category = self.current();
+        for suffix in suffixes(name) {
+            let (scope, is_shared) =
+                if suffix.len() == name.len() { (scope, is_shared) } else { (GuardScope::Parent, false) };
+            if let Some(known) = self.names.get_mut(suffix) {
+                known.is_shared |= is_shared;
+                if known.scope < scope {
+                    (known.scope, known.category) = (scope, category);
+                }
+            } else {
+                self.names.insert(suffix.into(), GuardedName { scope, is_shared, category });
+            }
+        }
+    }
+
+    pub(super) fn add_network(&mut self, network: IpNet) {
+        let first = network.network();
+        let last = network.broadcast();
+        self.networks.push(GuardedNetwork { first, last, prefix_len: network.prefix_len(), category: self.current() });
+    }
+
+    /// Sorts the networks, and drops those inside others. Two CIDR blocks are either disjoint or nested.
+    pub(super) fn finish(mut self) -> Self {
+        self.networks.sort_by_key(|network| (network.first, network.prefix_len));
+        self.networks.dedup_by(|later, earlier| later.last <= earlier.last);
+        self.networks.shrink_to_fit();
+        self
+    }
+
+    /// Finds an entry that overlaps a network.
+    pub(super) fn network(&self, network: IpNet) -> Option<BenignReason> {
+        let first = network.network();
+        let last = network.broadcast();
+        let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
+        let entry = self.networks.get(before).filter(|entry| entry.last >= first)?;
+        let category = self.categories.get(entry.category as usize)?;
+        Some(match entry.prefix_len.cmp(&network.prefix_len()) {
+            std::cmp::Ordering::Equal => BenignReason::same(category.clone()),
+            std::cmp::Ordering::Less => {
+                BenignReason::within(category, format_args!("{}/{}", entry.first, entry.prefix_len))
+            }
+            std::cmp::Ordering::Greater => BenignReason::contains(category),
+        })
+    }
+
+    /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
+    pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
+        // Walk down from the top-level domain. The index holds all parents of its names, so the first miss is
+        // final.
+        for suffix in suffixes(name) {
+            let Some(entry) = self.names.get(suffix) else { return };
+            let Some(category) = self.categories.get(entry.category as usize) else { return };
+            if entry.scope == GuardScope::TreeAndUrls {
+                matches.urls.get_or_insert((suffix, category));
+            }
+
+            // The name itself. An entry in its own right replaces one that exists only as the parent of another.
+            if suffix.len() == name.len() {
+                let is_better =
+                    matches.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope);
+                if is_better {
+                    matches.exact = Some((entry.scope, category));
+                }
+                return;
+            }
+
+            // A parent of the name. Its scope says whether it protects this subdomain.
+            if entry.is_shared {
+                matches.shared_len = matches.shared_len.max(suffix.len());
+            }
+            let is_www = entry.scope >= GuardScope::Host && name.strip_prefix("www.") == Some(suffix);
+            if entry.scope >= GuardScope::Tree || is_www {
+                matches.parent.get_or_insert((suffix, category));
+            }
+
+            let is_nearest = matches.site.is_none_or(|(site, _)| site.len() < suffix.len());
+            if entry.scope == GuardScope::Site && is_nearest {
+                matches.site = Some((suffix, category));
+            }
+        }
+    }
+
+    /// Finds a value that is neither a name nor a network.
+    pub(super) fn other(&self, value: &Observable) -> Option<BenignReason> {
+        self.categories.get(*self.others.get(value)? as usize).cloned().map(BenignReason::same)
+    }
+
+    fn current(&self) -> u32 {
+        self.categories.len().saturating_sub(1) as u32
+    }
+}
+
+/// The parents of a name from the top-level domain down, and then the name.
+fn suffixes(name: &str) -> impl Iterator<Item = &str> {
+    name.rmatch_indices('.').filter_map(move |(dot, _)| name.get(dot + 1..)).chain([name])
+}

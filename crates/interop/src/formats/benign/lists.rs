@@ -1,0 +1,155 @@
+//! Indexes MISP warning lists for the benign-value guard, which keeps harmless values off block lists.
+//!
+//! MISP matches a list of host names against every subdomain and URL. For a ranking or a list of hosting services that would hide
+//! every phishing page on them, so the guard recognises those lists by their names and applies them as it does its built-in data.
+
+use std::sync::Arc;
+
+use sha2::{Digest, Sha256};
+
+use super::builtin::network;
+use super::index::{GuardIndex, GuardScope};
+use super::reason::{BenignCategory, BenignReason};
+use crate::formats::misp::warninglist::{ListKind, WarningList, WarningLists};
+use crate::values::observable::{DomainName, Observable};
+
+/// Words in the names of lists of services whose subdomains or pages belong to their users.
+const SHARED_HOSTING_WORDS: [&str; 5] = ["dynamic dns", "living off trusted sites", "shortener", "link in bio", "ipfs"];
+
+/// Warning lists with an index of their names and networks. Building it takes time in proportion to their size.
+#[derive(Debug, Default)]
+pub struct IndexedLists {
+    lists: WarningLists,
+    pub(super) index: GuardIndex,
+    /// For each [`ListedValueKind`], the lists that must be searched directly because their entries are not indexed.
+    unindexed: [Vec<Arc<WarningList>>; ListedValueKind::ALL.len()],
+    pub(super) digest: [u8; 32],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ListedValueKind {
+    Network,
+    Name,
+    Url,
+    Mailbox,
+    Digest,
+}
+
+impl ListedValueKind {
+    const ALL: [Self; 5] = [Self::Network, Self::Name, Self::Url, Self::Mailbox, Self::Digest];
+
+    fn of(value: &Observable) -> Option<Self> {
+        Some(match value {
+            Observable::Address(_) | Observable::Network(_) => Self::Network,
+            Observable::Domain(_) => Self::Name,
+            Observable::Url(_) => Self::Url,
+            Observable::Mailbox(_) => Self::Mailbox,
+            Observable::Digest(_) | Observable::FuzzyHash(_) => Self::Digest,
+            _ => return None,
+        })
+    }
+
+    /// Whether the list applies to any MISP type of this kind. The exact type is unknown, since block lists carry only values.
+    fn is_in(self, list: &WarningList) -> bool {
+        let prefixes: &[&str] = match self {
+            Self::Network => &["ip"],
+            Self::Name => &["domain", "hostname"],
+            Self::Url => &["url", "uri", "link"],
+            Self::Mailbox => &["email", "target-email", "whois-registrant-email", "dns-soa-email"],
+            Self::Digest => &["md5", "sha", "ssdeep", "x509-fingerprint", "ja3", "imphash", "authentihash"],
+        };
+        let mut parts = list.types.iter().flat_map(|name| name.split('|'));
+        list.types.is_empty() || parts.any(|part| prefixes.iter().any(|prefix| part.starts_with(prefix)))
+    }
+}
+
+impl IndexedLists {
+    /// Indexes lists.
+    pub fn new(lists: WarningLists) -> Self {
+        let mut index = GuardIndex::default();
+        let mut digest = Sha256::new();
+        for list in lists.iter() {
+            index.begin(BenignCategory::WarningList(list.name.as_str().into()));
+            add(&mut index, list);
+            digest.update(list.digest());
+        }
+
+        let unindexed = ListedValueKind::ALL.map(|kind| {
+            let needs_direct_search = |list: &&Arc<WarningList>| match list.kind {
+                ListKind::Substring | ListKind::Regex => kind.is_in(list),
+                ListKind::String => {
+                    !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_in(list)
+                }
+                ListKind::Hostname | ListKind::Cidr => false,
+            };
+            lists.shared().iter().filter(needs_direct_search).cloned().collect::<Vec<_>>()
+        });
+
+        Self { lists, index: index.finish(), unindexed, digest: digest.finalize().into() }
+    }
+
+    /// The lists.
+    pub fn lists(&self) -> &WarningLists {
+        &self.lists
+    }
+
+    /// Finds a value among the entries that are not in the index.
+    pub(super) fn find(&self, value: &Observable) -> Option<BenignReason> {
+        let lists = self.unindexed.get(ListedValueKind::of(value)? as usize).filter(|lists| !lists.is_empty())?;
+        WarningList::first_with_text(lists, value.to_string()).map(reason)
+    }
+
+    /// Finds a file name, user agent or other text by MISP's rules.
+    pub(super) fn find_text(&self, type_name: &str, value: &str) -> Option<BenignReason> {
+        self.lists.find(type_name, value).first().map(|listed| reason(listed.list))
+    }
+}
+
+fn reason(list: &WarningList) -> BenignReason {
+    BenignReason::same(BenignCategory::WarningList(list.name.as_str().into()))
+}
+
+/// Adds the networks and domain names of a warning list to the index.
+fn add(index: &mut GuardIndex, list: &WarningList) {
+    // Rankings and lists of hosting services get a narrow scope, or they would protect phishing pages hosted there.
+    // Only its title tells such a list apart.
+    let title = list.name.to_lowercase();
+    let is_shared = SHARED_HOSTING_WORDS.iter().any(|words| title.contains(words));
+    let scope = match list.kind {
+        ListKind::Hostname if is_shared => GuardScope::Host,
+        ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
+        ListKind::Hostname if ListedValueKind::Url.is_in(list) => GuardScope::TreeAndUrls,
+        ListKind::Hostname => GuardScope::Tree,
+        _ => GuardScope::Host,
+    };
+
+    for network in list.networks() {
+        index.add_network(network);
+    }
+
+    let has_networks = ListedValueKind::Network.is_in(list);
+    let has_names = ListedValueKind::Name.is_in(list);
+    for entry in list.texts() {
+        if let Some(network) = network(entry) {
+            if has_networks {
+                index.add_network(network);
+            }
+        } else if list.kind == ListKind::Hostname {
+            index.add_name(entry, scope, is_shared);
+        } else if has_names && entry.contains('.') {
+            // Lists of whole values write `.example.com` for a domain with its subdomains.
+            let (name, scope) = match entry.strip_prefix('.') {
+                Some(name) => (name, GuardScope::Site),
+                None => (entry, scope),
+            };
+
+            let is_dns_form =
+                name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
+            if is_dns_form {
+                index.add_name(name.trim_end_matches('.'), scope, is_shared);
+            } else if let Some(name) = DomainName::read(name) {
+                index.add_name(name.as_str(), scope, is_shared);
+            }
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! The guard keeps known benign values out of block lists, rules and streams, whoever reports them.
+//!
+//! Blocking a domain blocks its subdomains, and blocking a network blocks its addresses. So a value is also guarded if it contains
+//! one that is. A URL with a path, and a tenant's subdomain of shared hosting, block nothing else and are not guarded by their host.
+
+mod builtin;
+mod declared;
+mod index;
+mod lists;
+mod reason;
+
+use std::collections::HashSet;
+use std::sync::{Arc, LazyLock};
+
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{MispSchema, Schema, ValueKind, ValueType};
+use cresset_suffixes::PublicSuffixes;
+use ipnet::IpNet;
+use psl::Psl;
+use sha2::{Digest, Sha256};
+
+use self::builtin::{BUILT_IN, NATIONAL};
+use self::index::{GuardIndex, GuardScope, NameMatches};
+use crate::formats::indicator::{Indicator, RULE_TYPES};
+use crate::formats::misp::default_category;
+use crate::formats::misp::warninglist::WarningLists;
+use crate::values::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
+
+pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
+pub use lists::IndexedLists;
+pub use reason::{BenignCategory, BenignReason, BenignRelation};
+
+pub use self::{BenignCategory as Category, BenignReason as Reason, BenignRelation as Relation}; // former names
+
+/// The shortest IPv4 prefix allowed on a block list.
+pub const IPV4_PREFIX_MIN: u8 = 16;
+/// The shortest IPv6 prefix allowed on a block list: the size of one provider's allocation.
+pub const IPV6_PREFIX_MIN: u8 = 29;
+
+static BUILT_IN_DIGEST: LazyLock<[u8; 32]> =
+    LazyLock::new(|| builtin::SOURCES.iter().fold(Sha256::new(), |sum, data| sum.chain_update(data)).finalize().into());
+
+/// What one hub adds to the built-in data and the warning lists.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LocalValues {
+    /// Names and networks of the consortium and of this hub. A name covers all its subdomains.
+    pub own: Vec<Observable>,
+    /// Domains of constituents. They cover their subdomains, except those of tenants, because one may be a provider's.
+    pub constituents: Vec<Observable>,
+    /// Operators' benign values. A name covers all its subdomains.
+    pub benign: Vec<Observable>,
+    /// Exceptions that may be blocked. A network covers its addresses, except `own` and `benign` ones; a name only itself.
+    pub allowed: Vec<Observable>,
+    /// Declared sites, with the domain of each declaring hub. A name covers its subdomains, except those of tenants.
+    pub declared: Vec<(String, Vec<Observable>)>,
+}
+
+/// Decides which values detection systems must not act on. The default has only the built-in data.
+#[derive(Debug)]
+pub struct Guard {
+    local: GuardIndex,
+    declared: GuardIndex,
+    lists: Arc<IndexedLists>,
+    allowed: HashSet<Observable>,
+    allowed_networks: Vec<IpNet>,
+    generation: u64,
+}
+
+impl Default for Guard {
+    fn default() -> Self {
+        Self::new(Arc::default(), &LocalValues::default())
+    }
+}
+
+impl Guard {
+    /// Builds a guard from the built-in data, the warning lists and a hub's own values.
+    pub fn new(lists: Arc<IndexedLists>, values: &LocalValues) -> Self {
+        let LocalValues { own, constituents, benign, allowed, declared: declarations } = values;
+
+        // A constituent's domain may be a hosting provider's, so its scope leaves out the subdomains of tenants.
+        let mut local = GuardIndex::default();
+        for (entries, category, scope) in [
+            (benign, BenignCategory::Operator, GuardScope::Tree),
+            (own, BenignCategory::Own, GuardScope::Tree),
+            (constituents, BenignCategory::Own, GuardScope::Site),
+        ] {
+            local.begin(category);
+            for entry in entries {
+                local.add(entry, scope);
+            }
+        }
+
+        let mut declared = GuardIndex::default();
+        for (hub, sites) in declarations.iter().filter(|(_, sites)| !sites.is_empty()) {
+            declared.begin(BenignCategory::Declared(hub.as_str().into()));
+            for site in sites {
+                declared.add(site, GuardScope::Site);
+            }
+        }
+
+        let as_network =
+            |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
+        let allowed_networks: Vec<IpNet> = allowed.iter().filter_map(as_network).collect();
+        let generation = compute_generation(&lists, values);
+
+        Self {
+            local: local.finish(),
+            declared: declared.finish(),
+            lists,
+            allowed: allowed.iter().cloned().collect(),
+            allowed_networks: IpNet::aggregate(&allowed_networks),
+            generation,
+        }
+    }
+
+    /// A digest of everything that the guard is built from, for caches. It is the same in every process.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Its warning lists.
+    pub fn warning_lists(&self) -> &WarningLists {
+        self.lists.lists()
+    }
+
+    /// Why a value must be kept off block lists; `None` if it may be blocked.
+    pub fn check(&self, value: &Observable) -> Option<BenignReason> {
+        let reason = match value {
+            Observable::Address(address) => self.network((*address).into()),
+            Observable::Network(network) => self.network(*network),
+            Observable::Domain(name) => self.name(name.as_str()),
+            Observable::Service(host, _) => self.host(host),
+            Observable::Url(url) => self.other(value).or_else(|| self.url(url)),
+            Observable::Mailbox(mailbox) => self.other(value).or_else(|| self.mail_domain(mailbox.domain().as_str())),
+            Observable::Digest(_) | Observable::FuzzyHash(_) => self.other(value),
+            _ => None,
+        };
+
+        let reason = match reason {
+            Some(reason) => reason,
+            None => {
+                let listed = self.lists.find(value)?;
+                if self.is_in_allowed_network(value) {
+                    return None;
+                }
+                listed
+            }
+        };
+
+        // An operator's exception overrides every source.
+        if self.allowed.contains(value) { None } else { Some(reason) }
+    }
+
+    /// Returns a reason if any of the indicator's values is known to be benign. Detection rules are not checked.
+    pub fn check_indicator(&self, indicator: &Indicator) -> Option<BenignReason> {
+        self.check_typed(&indicator.type_name, &indicator.value, &indicator.observables)
+    }
+
+    /// [`Self::check_indicator`] for a value of a MISP type, with its observables.
+    pub(crate) fn check_typed(&self, type_name: &str, value: &str, observables: &[Observable]) -> Option<BenignReason> {
+        if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
+            return Some(reason);
+        }
+        let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name);
+        if has_only_text {
+            return self.lists.find_text(type_name, value);
+        }
+        observables.iter().find_map(|observable| self.check(observable))
+    }
+
+    /// The first known benign value in a unit that is marked for detection, with the reason why it is benign.
+    pub fn check_unit(&self, schema: &dyn Schema, unit: &Unit) -> Option<(Observable, BenignReason)> {
+        let role = unit.marking.identifier_role;
+        let is_victim = matches!(role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
+        if is_victim || schema.is_deleted(unit) || !schema.is_for_detection(unit) {
+            return None;
+        }
+        let value = values_in(schema, unit).next()?;
+        let value_type = match default_category(&unit.type_name) {
+            Some(_) => MispSchema::type_named(&unit.type_name),
+            None => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
+        };
+        let mut values = wildcard_parent(&unit.type_name, &value).into_iter().chain(stated(value_type, &value));
+        values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
+    }
+
+    fn indexes(&self) -> [&GuardIndex; 5] {
+        [&*NATIONAL, &*BUILT_IN, &self.local, &self.lists.index, &self.declared]
+    }
+
+    fn other(&self, value: &Observable) -> Option<BenignReason> {
+        self.indexes().into_iter().find_map(|index| index.other(value))
+    }
+
+    fn host(&self, host: &Host) -> Option<BenignReason> {
+        self.check(&Observable::from(host.clone())).map(|reason| reason.of_host(host))
+    }
+
+    fn network(&self, network: IpNet) -> Option<BenignReason> {
+        let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
+        let reason = match network.prefix_len() < shortest {
+            true => BenignReason::same(BenignCategory::WideNetwork),
+            false => self.indexes().into_iter().find_map(|index| index.network(network))?,
+        };
+        if self.allows(network) { self.local.network(network) } else { Some(reason) }
+    }
+
+    fn allows(&self, network: IpNet) -> bool {
+        self.allowed_networks.iter().any(|allowed| allowed.contains(&network))
+    }
+
+    fn is_in_allowed_network(&self, value: &Observable) -> bool {
+        value.network().is_some_and(|network| self.allows(network))
+    }
+
+    fn matches<'a>(&'a self, name: &'a str) -> NameMatches<'a> {
+        let mut matches = NameMatches::default();
+        self.indexes().into_iter().for_each(|index| index.name(name, &mut matches));
+        matches
+    }
+
+    fn name(&self, name: &str) -> Option<BenignReason> {
+        let suffix_len = suffix_len(name);
+        if suffix_len >= name.len() {
+            return Some(BenignReason::same(BenignCategory::PublicSuffix));
+        }
+        let NameMatches { exact, parent, site, shared_len, .. } = self.matches(name);
+
+        // A site does not protect its tenants, whose names lie below a public suffix or shared hosting.
+        let site = site.filter(|(site, _)| site.len() > suffix_len.max(shared_len));
+        match (exact, parent.or(site)) {
+            (Some((scope, category)), _) if scope > GuardScope::Parent => Some(BenignReason::same(category.clone())),
+            (_, Some((parent, category))) => Some(BenignReason::within(category, parent)),
+            (Some((_, category)), None) => Some(BenignReason::contains(category)),
+            (None, None) => {
+                let suffix = name.strip_prefix("www.").filter(|rest| rest.len() == suffix_len && rest.contains('.'))?;
+                Some(BenignReason::within(&BenignCategory::PublicSuffix, suffix))
+            }
+        }
+    }
+
+    /// Protects mailboxes only at the consortium's and the operator's domains, since anybody can have one at `gmail.com`.
+    fn mail_domain(&self, name: &str) -> Option<BenignReason> {
+        let mut matches = NameMatches::default();
+        self.local.name(name, &mut matches);
+        let exact = matches.exact.filter(|(scope, _)| *scope >= GuardScope::Tree).map(|(_, category)| (name, category));
+        exact.or(matches.parent).map(|(entry, category)| BenignReason::within(category, entry))
+    }
+
+    /// Why a URL must be kept off block lists. A root URL is as benign as its host; one with a path can usually be
+    /// blocked.
+    fn url(&self, url: &WebAddress) -> Option<BenignReason> {
+        let (host, path) = split_host_and_path(url)?;
+        let is_root = matches!(path, "" | "/" | "/?");
+
+        let reason = match builtin::network(host) {
+            Some(address) => {
+                let reason = self.network(address)?;
+                if !is_root && reason.category != BenignCategory::SpecialPurpose {
+                    return None;
+                }
+                reason
+            }
+            None if is_root => self.name(host)?,
+            None => {
+                let (entry, category) = self.matches(host).urls?;
+                // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
+                if is_popular_host(host) && *category != BenignCategory::SpecialPurpose {
+                    return None;
+                }
+                BenignReason::within(category, entry)
+            }
+        };
+
+        // An operator's exception for a host also applies to its URLs.
+        if !self.allowed.is_empty() && self.allowed.contains(&Observable::read(host)) {
+            return None;
+        }
+        Some(reason.of_host(host))
+    }
+}
+
+/// Hashes everything that a guard is built from, so that caches notice any change.
+fn compute_generation(lists: &IndexedLists, values: &LocalValues) -> u64 {
+    let LocalValues { own, constituents, benign, allowed, declared } = values;
+    let mut hasher = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
+
+    for group in [own, constituents, benign, allowed] {
+        for value in group {
+            hasher.update(format!("{value}\n"));
+        }
+        hasher.update([0_u8]);
+    }
+    for (hub, sites) in declared {
+        for site in sites {
+            hasher.update(format!("{hub} {site}\n"));
+        }
+    }
+
+    let digest: [u8; 32] = hasher.finalize().into();
+    u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
+}
+
+/// Returns the bare host, and the path with its query. The URL is canonical, so it need not be parsed again.
+fn split_host_and_path(url: &WebAddress) -> Option<(&str, &str)> {
+    let (_, rest) = url.as_str().split_once("://")?;
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+
+    let host_and_port = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    let host = match host_and_port.strip_prefix('[') {
+        Some(address) => address.split_once(']')?.0,
+        None => host_and_port.split_once(':').map_or(host_and_port, |(host, _)| host),
+    };
+    Some((host, path))
+}
+
+/// Whether the built-in data lists the host, or a site that it belongs to.
+fn is_popular_host(host: &str) -> bool {
+    let mut matches = NameMatches::default();
+    BUILT_IN.name(host, &mut matches);
+    matches.site.is_some() || matches.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent)
+}
+
+/// Whether [`Guard::check`] applies to this kind of value.
+pub fn is_checked(value: &Observable) -> bool {
+    !matches!(
+        value,
+        Observable::FileName(_) | Observable::AutonomousSystem(_) | Observable::Vulnerability(_) | Observable::Text(_)
+    )
+}
+
+/// The domain of `*.example.org`. Such a value states no observable, but exports turn it into rules for the whole domain.
+fn wildcard_parent(type_name: &str, value: &str) -> Option<Observable> {
+    if !value.contains('*') || !(type_name.starts_with("domain") || type_name.starts_with("hostname")) {
+        return None;
+    }
+    let name = refanged(value.split('|').next()?);
+    DomainName::read(name.strip_prefix("*.")?).map(Observable::Domain)
+}
+
+/// The length of a name's public suffix; more than that of the name if all its subdomains are public suffixes.
+pub(crate) fn suffix_len(name: &str) -> usize {
+    // Amazon's machines in one region are directly below a wildcard rule, and each is one tenant's.
+    if name.starts_with("ec2-") && name.ends_with(".compute-1.amazonaws.com") {
+        return "compute-1.amazonaws.com".len();
+    }
+    // The extra label lets a rule such as `*.kawasaki.jp` match `kawasaki.jp`.
+    PublicSuffixes.find(name.rsplit('.').chain(["_"]).map(str::as_bytes)).len
+}

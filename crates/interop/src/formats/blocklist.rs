@@ -1,0 +1,416 @@
+//! Indicators of any format as block lists: plain text, response policy zones and Suricata rules.
+//!
+//! Values are parsed and serialised again, so that they cannot inject line breaks or syntax.
+
+use std::net::IpAddr;
+
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::{MispSchema, Schema};
+use cresset_protocol::object::view::VerifiedView;
+use ipnet::IpNet;
+
+use crate::formats::benign::Guard;
+use crate::formats::indicator::{Indicator, indicators, observables_of};
+use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
+use crate::formats::misp::warninglist::WarningLists;
+use crate::values::labelling::narrowest_tlp;
+use crate::values::observable::{DomainName, Observable, plain_value};
+
+pub use self::{BlockListEntry as Entry, BlockListForm as Form, BlockListSyntax as Syntax, BlockListValue as Value}; // former names
+
+/// Longest name in a zone. DNS allows 253 characters together with a wildcard and the zone's own name, and one longer name would keep
+/// the whole zone from loading.
+const ZONE_NAME_BYTES_MAX: usize = 190;
+
+/// How a list is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum BlockListSyntax {
+    /// One value per line.
+    Text,
+    /// A DNS response policy zone.
+    Rpz,
+    /// Suricata rules.
+    Suricata,
+}
+
+/// The kinds of value by which a list can be filtered.
+pub const KINDS: [&str; 7] = ["ip", "domain", "url", "email", "md5", "sha1", "sha256"];
+
+/// What one value adds to a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockListEntry {
+    /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
+    pub kind: &'static str,
+    /// The TLP, made stricter if the value has other recipient limits, which a list cannot express.
+    pub tlp: Tlp,
+    /// When it expires, in POSIX seconds.
+    pub valid_until: Option<u64>,
+    /// The value's lines in the block list; `None` if the value is on a warning list or must not be blocked.
+    pub lines: Option<Box<str>>,
+}
+
+/// A value of an indicator, from which its lines in every syntax can be written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockListValue {
+    /// In canonical form, without a port.
+    pub text: String,
+    /// What its Suricata rules look for, such as the address with its port; empty if that is `text`.
+    pub pattern: String,
+    /// How the value is written in each syntax.
+    pub form: BlockListForm,
+}
+
+/// The kind of a [`BlockListValue`], and which lines it has in each syntax. It takes five bytes, so that millions can be cached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BlockListForm {
+    /// Index into [`KINDS`]; out of range for `other`.
+    kind: u8,
+    in_text: bool,
+    in_zone: bool,
+    and_below: bool,
+    /// Index into [`RULE_VALUE_TYPES`]; out of range if the value has no rules.
+    rule_type: u8,
+}
+
+impl BlockListForm {
+    const NONE: Self = Self { kind: u8::MAX, in_text: false, in_zone: false, and_below: false, rule_type: u8::MAX };
+
+    /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
+    pub fn kind(self) -> &'static str {
+        KINDS.get(usize::from(self.kind)).copied().unwrap_or("other")
+    }
+
+    /// Identifies how the value is written in `syntax`; `None` if it cannot be. In a zone, the highest variant covers the others.
+    pub fn variant(self, syntax: BlockListSyntax) -> Option<u8> {
+        match syntax {
+            BlockListSyntax::Text => self.in_text.then_some(0),
+            BlockListSyntax::Rpz => self.in_zone.then_some(u8::from(self.and_below)),
+            BlockListSyntax::Suricata => self.rule_type().map(|_| self.rule_type),
+        }
+    }
+
+    /// Whether the guard excludes the value with this form and text. Each half of a composite value is checked by itself, because a
+    /// malicious domain often resolves to a benign shared address.
+    pub fn is_benign(self, text: &str, guard: &Guard) -> bool {
+        let reason = match self.rule_type() {
+            Some(name) if self.kind() == "other" => {
+                guard.check_typed(name, text, &observables_of(name, MispSchema::type_named(name), text))
+            }
+            _ => {
+                // The general parser tries names last, which costs more than the check itself.
+                let domain = if self.kind() == "domain" { DomainName::new(text) } else { None };
+                guard.check(&domain.map_or_else(|| Observable::read(text), Observable::Domain))
+            }
+        };
+        reason.is_some()
+    }
+
+    /// Encodes the form for a cache. The encoding may change between releases.
+    pub fn to_bytes(self) -> [u8; 5] {
+        [self.kind, self.in_text.into(), self.in_zone.into(), self.and_below.into(), self.rule_type]
+    }
+
+    /// The inverse of [`Self::to_bytes`].
+    pub fn from_bytes([kind, in_text, in_zone, and_below, rule_type]: [u8; 5]) -> Self {
+        Self { kind, in_text: in_text != 0, in_zone: in_zone != 0, and_below: and_below != 0, rule_type }
+    }
+
+    fn rule_type(self) -> Option<&'static str> {
+        RULE_VALUE_TYPES.get(usize::from(self.rule_type)).copied()
+    }
+}
+
+/// The values of an indicator that some syntax can express, whether or not it is fit for detection.
+pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
+    let type_name = indicator.type_name.as_str();
+    let mut values: Vec<BlockListValue> =
+        indicator.observables.iter().filter_map(|observable| to_list_value(observable, type_name)).collect();
+
+    // Each half of a composite value gets its own Suricata rules, so that either can be removed from the list separately.
+    if type_name == "domain|ip" {
+        for value in &mut values {
+            let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
+            if has_rules(half_type, &value.text) {
+                value.form.rule_type = position(&RULE_VALUE_TYPES, half_type);
+            }
+        }
+        return values;
+    }
+
+    let Some(pattern) = plain_value(type_name, &indicator.value) else { return values };
+    if !has_rules(type_name, &pattern) {
+        return values;
+    }
+
+    // Any other indicator has one set of rules, which goes with its first value.
+    let rule_type = position(&RULE_VALUE_TYPES, type_name);
+    if let Some(first) = values.first_mut() {
+        first.form.rule_type = rule_type;
+        first.pattern = if first.text == pattern { String::new() } else { pattern };
+    } else {
+        // Only Suricata rules can express this value.
+        let form = BlockListForm { rule_type, ..BlockListForm::NONE };
+        values.push(BlockListValue { text: pattern, pattern: String::new(), form });
+    }
+    values
+}
+
+/// Converts an observable for text lists and zones, without Suricata rules. `None` if lists have no values of its kind.
+fn to_list_value(observable: &Observable, type_name: &str) -> Option<BlockListValue> {
+    let value = without_port(observable);
+    let kind = kind_of(&value)?;
+    let text = value.to_string();
+
+    let form = BlockListForm {
+        kind: position(&KINDS, kind),
+        in_text: is_plain_line(&text),
+        in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
+        and_below: kind == "domain" && !type_name.starts_with("hostname"),
+        ..BlockListForm::NONE
+    };
+    Some(BlockListValue { text, pattern: String::new(), form })
+}
+
+fn position(names: &[&str], name: &str) -> u8 {
+    names.iter().position(|known| *known == name).and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX)
+}
+
+impl BlockListSyntax {
+    /// A line that loaders skip. `text` must be one line.
+    pub fn comment(self, text: &str) -> String {
+        format!("{} {text}\n", if self == Self::Rpz { ';' } else { '#' })
+    }
+
+    /// Appends the lines of a [`BlockListValue`], given by its fields.
+    pub fn write(self, form: BlockListForm, text: &str, pattern: &str, lines: &mut String) {
+        match self {
+            Self::Text if form.in_text => lines.extend([text, "\n"]),
+            Self::Rpz if form.in_zone && form.kind() == "ip" => lines.extend(zone_network(text)),
+            Self::Rpz if form.in_zone => {
+                lines.extend([text, " CNAME .\n"]);
+                if form.and_below {
+                    lines.extend(["*.", text, " CNAME .\n"]);
+                }
+            }
+            Self::Suricata => {
+                let value = if pattern.is_empty() { text } else { pattern };
+                lines.extend(form.rule_type().and_then(|type_name| rules_for_value(type_name, value)));
+            }
+            Self::Text | Self::Rpz => {}
+        }
+    }
+
+    /// The list's header. `serial` must increase when the entries change.
+    pub fn heading(self, tlp: Tlp, serial: u32) -> String {
+        match self {
+            Self::Text => String::new(),
+            Self::Rpz => {
+                format!(
+                    "; {tlp}\n$TTL 300\n@ SOA localhost. root.localhost. {serial} 3600 600 604800 300\n@ NS localhost.\n"
+                )
+            }
+            Self::Suricata => format!("# {tlp}\n"),
+        }
+    }
+
+    /// The entries for an object's detection indicators, without the built-in benign lists and scores that a hub applies.
+    pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<BlockListEntry> {
+        let mut entries = Vec::new();
+        for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
+            let is_harmless = is_false_positive(&indicator, warnings);
+            let tlp = listed_tlp(&indicator);
+            let valid_until = indicator.valid_until;
+            for (kind, lines) in self.lines(&indicator) {
+                entries.push(BlockListEntry { kind, tlp, valid_until, lines: (!is_harmless).then(|| lines.into()) });
+            }
+        }
+        entries
+    }
+
+    fn lines(self, indicator: &Indicator) -> Vec<(&'static str, String)> {
+        let written = |BlockListValue { text, pattern, form }: BlockListValue| {
+            let mut lines = String::new();
+            self.write(form, &text, &pattern, &mut lines);
+            (!lines.is_empty()).then(|| (form.kind(), lines))
+        };
+        values(indicator).into_iter().filter_map(written).collect()
+    }
+}
+
+/// Whether machines must not act on an indicator: it is a local address, a very wide network, or on a warning list.
+pub fn is_false_positive(indicator: &Indicator, warnings: &WarningLists) -> bool {
+    indicator.observables.iter().any(is_harmless) || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
+}
+
+/// The TLP of an indicator in a list, made stricter if it has other recipient limits, which a list cannot express.
+pub fn listed_tlp(indicator: &Indicator) -> Tlp {
+    narrowest_tlp(&indicator.marking, &[])
+}
+
+fn without_port(value: &Observable) -> Observable {
+    match value {
+        Observable::Service(host, _) => host.clone().into(),
+        value => value.clone(),
+    }
+}
+
+fn kind_of(value: &Observable) -> Option<&'static str> {
+    Some(match value {
+        Observable::Address(_) | Observable::Network(_) => "ip",
+        Observable::Domain(_) => "domain",
+        Observable::Url(_) => "url",
+        Observable::Mailbox(_) => "email",
+        Observable::Digest(digest) => KINDS.into_iter().find(|kind| *kind == digest.misp_type())?,
+        _ => return None,
+    })
+}
+
+/// Whether the value is a local or reserved address, or a very wide network.
+fn is_harmless(value: &Observable) -> bool {
+    without_port(value).network().is_some_and(|network| match network.network() {
+        IpAddr::V4(first) => {
+            let is_local =
+                first.is_private() || first.is_link_local() || matches!(first.octets(), [0 | 127 | 224.., ..]);
+            is_local || network.prefix_len() < RULES_PREFIX_MIN.0
+        }
+        // Only 2000::/3 is public.
+        IpAddr::V6(first) => {
+            !matches!(first.segments(), [0x2000..0x4000, ..]) || network.prefix_len() < RULES_PREFIX_MIN.1
+        }
+    })
+}
+
+fn is_plain_line(text: &str) -> bool {
+    // List loaders treat `#` and `;` as comments, and spreadsheets treat `=` and `+` as formulas.
+    let starts_plainly = text.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_');
+    starts_plainly && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+fn is_zone_name(name: &str) -> bool {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
+    // Below `rpz-ip`, `rpz-client-ip` and the like, a name would block something else.
+    let is_trigger = name.rsplit('.').next().is_some_and(|top| top.starts_with("rpz-"));
+    is_plain && !is_trigger && name.len() <= ZONE_NAME_BYTES_MAX
+}
+
+/// The record that answers NXDOMAIN for every name that resolves into a network.
+fn zone_network(text: &str) -> Option<String> {
+    let network = text.parse::<IpAddr>().map(IpNet::from).ok().or_else(|| text.parse::<IpNet>().ok())?;
+    let written = network.network().to_string().replace("::", ":zz:");
+    let labels: Vec<&str> = written.rsplit(['.', ':']).filter(|label| !label.is_empty()).collect();
+    Some(format!("{}.{}.rpz-ip CNAME .\n", network.prefix_len(), labels.join(".")))
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::attribute_tree::AttributeSeed;
+    use cresset_protocol::suite::Suite;
+    use serde_json::json;
+
+    use super::*;
+    use crate::Format;
+    use crate::formats::misp::MispFormat;
+    use crate::formats::misp::warninglist::WarningList;
+
+    fn written(syntax: BlockListSyntax, type_name: &str, value: &str) -> String {
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [{ "type": type_name, "value": value, "to_ids": true }],
+        }});
+        let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
+        let resolvers =
+            json!({ "name": "resolvers", "version": 1, "description": "", "type": "cidr", "list": ["9.9.9.9"] });
+        let warnings = WarningLists::new(vec![WarningList::parse(resolvers.to_string().as_bytes()).unwrap()]);
+        syntax.entries(&MispSchema, &view, &warnings).into_iter().filter_map(|entry| entry.lines).collect()
+    }
+
+    #[test]
+    fn values_are_written_in_canonical_form() {
+        assert_eq!(
+            written(BlockListSyntax::Text, "domain|ip", "Evil[.]example|203.0.113.7"),
+            "evil.example\n203.0.113.7\n"
+        );
+        assert_eq!(written(BlockListSyntax::Text, "url", "hxxp://evil.example/a b"), "http://evil.example/a%20b\n");
+        assert_eq!(
+            written(BlockListSyntax::Rpz, "domain", "Evil.example."),
+            "evil.example CNAME .\n*.evil.example CNAME .\n"
+        );
+        assert_eq!(written(BlockListSyntax::Rpz, "hostname", "a.evil.example"), "a.evil.example CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "ip-dst", "203.0.113.7/24"), "24.0.113.0.203.rpz-ip CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "ip-dst", "2001:db8::1"), "128.1.zz.db8.2001.rpz-ip CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "ip-dst", "2001:db8::/32"), "32.zz.db8.2001.rpz-ip CNAME .\n");
+        assert_eq!(written(BlockListSyntax::Rpz, "url", "http://shared.example/a"), "");
+        assert!(
+            written(BlockListSyntax::Suricata, "ip-src", "203.0.113.7")
+                .starts_with("alert ip 203.0.113.7 any -> $HOME_NET any (")
+        );
+    }
+
+    #[test]
+    fn every_type_with_rules_gets_them() {
+        for (type_name, value) in [
+            ("ip-dst", "203.0.113.7"),
+            ("ip-src", "203.0.113.7"),
+            ("ip-dst|port", "203.0.113.7|443"),
+            ("ip-src|port", "203.0.113.7|443"),
+            ("domain", "evil.example"),
+            ("hostname", "a.evil.example"),
+            ("hostname|port", "a.evil.example|443"),
+            ("url", "http://evil.example/a"),
+            ("user-agent", "Evil/1.0"),
+            ("ja3-fingerprint-md5", "e7d705a3286e19ea42f587b344ee6865"),
+            ("filename", "invoice.exe"),
+            ("email-attachment", "invoice.exe"),
+        ] {
+            assert_eq!(Some(written(BlockListSyntax::Suricata, type_name, value)), rules_for_value(type_name, value));
+        }
+        assert_eq!(written(BlockListSyntax::Suricata, "domain|ip", "evil.example|203.0.113.7").lines().count(), 4);
+    }
+
+    #[test]
+    fn names_of_files_and_apps_are_not_blocked_as_domains() {
+        for (type_name, value) in [
+            ("email-attachment", "invoice.zip"),
+            ("attachment", "invoice.zip"),
+            ("malware-sample", "invoice.zip"),
+            ("mobile-application-id", "com.example.app"),
+            ("mutex", "bank.example"),
+            ("mutex", "bank.example:443"),
+            ("email-subject", "bank.example"),
+            ("regkey|value", "HKCU\\Run|update.sh"),
+        ] {
+            for syntax in [BlockListSyntax::Text, BlockListSyntax::Rpz] {
+                assert_eq!(written(syntax, type_name, value), "", "{syntax:?} {type_name}");
+            }
+        }
+        for type_name in ["domain", "hostname", "url", "text", "own-type"] {
+            assert_eq!(written(BlockListSyntax::Text, type_name, "invoice.zip"), "invoice.zip\n", "{type_name}");
+        }
+    }
+
+    #[test]
+    fn nothing_blocks_local_addresses_wide_networks_or_warned_values() {
+        for value in
+            ["127.0.0.1", "10.1.2.3", "0.0.0.0/0", "128.0.0.0/1", "255.255.255.255", "::1", "fe80::1", "9.9.9.9"]
+        {
+            for syntax in [BlockListSyntax::Text, BlockListSyntax::Rpz, BlockListSyntax::Suricata] {
+                assert_eq!(written(syntax, "ip-dst", value), "", "{syntax:?} {value}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_value_cannot_become_syntax() {
+        let long = format!("{0}.{0}.{0}.example", "a".repeat(63));
+        for value in
+            ["a.example CNAME .\n*", "a.example\n$INCLUDE zone", "0.0.0.0.0.rpz-client-ip", "*.example", "@", &long]
+        {
+            assert_eq!(written(BlockListSyntax::Rpz, "domain", value), "", "{value}");
+        }
+        assert_eq!(written(BlockListSyntax::Text, "email-src", "=cmd@evil.example"), "");
+        assert!(written(BlockListSyntax::Text, "url", "http://evil.example/a\ngood.example").lines().count() <= 1);
+        let rule = written(BlockListSyntax::Suricata, "user-agent", "a\"; sid:1;)\npass ip any any -> any any (");
+        assert!(rule.lines().count() == 1 && rule.matches("sid:").count() == 1, "{rule}");
+    }
+}

@@ -1,0 +1,52 @@
+//! The built-in formats.
+
+use std::sync::{Arc, LazyLock};
+
+use cresset_protocol::object::view::VerifiedView;
+
+use crate::formats::alert::{AlertFormat, MessageFormat};
+use crate::formats::attachment::AttachmentFormat;
+use crate::formats::csaf::CsafFormat;
+use crate::formats::files::{FileFormat, FileKind};
+use crate::formats::format::FormatCategory;
+use crate::formats::intelmq::IntelMqFormat;
+use crate::formats::matching::MatchFormat;
+use crate::formats::misp::MispFormat;
+use crate::formats::registry::Formats;
+use crate::formats::sightings::SightingsFormat;
+use crate::formats::stix::StixFormat;
+use crate::values::error::RebuildError;
+
+impl Default for Formats {
+    fn default() -> Self {
+        Self(Arc::new([]))
+            .with(MispFormat)
+            .with(SightingsFormat)
+            .with(StixFormat)
+            .with(IntelMqFormat)
+            .with(CsafFormat)
+            .with(AlertFormat)
+            .with(MessageFormat)
+            .with(MatchFormat)
+            .with(AttachmentFormat)
+            .with(FileFormat(FileKind::Yara))
+            .with(FileFormat(FileKind::Sigma))
+            .with(FileFormat(FileKind::File))
+    }
+}
+
+/// [`Formats::category`] with the built-in formats.
+pub fn category(media_type: &str) -> FormatCategory {
+    static FORMATS: LazyLock<Formats> = LazyLock::new(Formats::default);
+    FORMATS.category(media_type)
+}
+
+/// [`Formats::rebuild`] with the built-in formats.
+pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    Formats::default().rebuild(view)
+}
+
+/// [`Formats::check`] with the built-in formats.
+pub fn check(view: &VerifiedView) -> Result<(), RebuildError> {
+    Formats::default().check(view)
+}

@@ -1,0 +1,415 @@
+//! The indicators of any object as a MISP event.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::for_server::{element_uuid, origin_tag};
+use super::texts::ReportTexts;
+use crate::formats::format::{Loss, RebuildError, new_object, new_unit};
+use crate::formats::indicator::{self, Indicator, derived_uuid};
+use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
+use crate::formats::registry::Formats;
+use crate::values::fields::texts;
+use crate::values::labelling::{Label, condition_tags, printable};
+use crate::values::timestamps::in_seconds;
+
+/// Maximum number of tags that values inherit from their element.
+const TAGS_MAX: usize = 32;
+/// Maximum number of types named in a loss report.
+const TYPES_MAX: usize = 64;
+
+/// An object of another format, to be served as a MISP event.
+#[derive(Clone, Debug)]
+pub struct MispEvent {
+    /// A view with the source's UUID and unit markings. It was never published, so it carries no proof.
+    pub view: VerifiedView,
+    /// What the conversion dropped. The event also lists this in an event report.
+    pub losses: Vec<Loss>,
+}
+
+/// Converts the view of an object that is not a MISP event; `None` if it shows no indicator.
+///
+/// # Errors
+/// Fails for an unknown format, or too many values for one event.
+pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
+    convert(formats, view, ConversionTarget::Reading)
+}
+
+/// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
+/// that [`is_converted_copy`](super::is_converted_copy) recognises.
+pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
+    convert(formats, view, ConversionTarget::Server)
+}
+
+fn convert(
+    formats: &Formats,
+    view: &VerifiedView,
+    target: ConversionTarget,
+) -> Result<Option<MispEvent>, RebuildError> {
+    let Some(EventUnits { mut units, losses }) = EventUnits::of(formats, view, target)? else {
+        return Ok(None);
+    };
+
+    let share = view.share();
+    let format = formats.get(&view.share().media_type)?.name();
+    let uuid = match target {
+        ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
+        ConversionTarget::Server => element_uuid(&share.uuid, "losses"),
+    };
+
+    let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
+    let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
+    units.push(event_report(view, uuid, "Loss report".to_owned(), content, &strictest(view.units())));
+    Ok(Some(MispEvent { view: view_of(view, units)?, losses }))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConversionTarget {
+    /// The event is served to API readers. Attributes keep the UUIDs of their source units.
+    Reading,
+    /// See [`to_misp_for_server`].
+    Server,
+}
+
+impl ConversionTarget {
+    /// The UUID that an indicator gets as an attribute of `event`.
+    fn attribute_uuid(self, event: &ObjectUuid, indicator: &Indicator) -> ObjectUuid {
+        match self {
+            Self::Reading => indicator.uuid,
+            Self::Server => element_uuid(event, &format!("{} {}", indicator.type_name, indicator.value)),
+        }
+    }
+
+    /// The tags that state a marking's conditions of use. Only a server's copy gets them.
+    fn condition_tags(self, marking: &Marking) -> Vec<String> {
+        match self {
+            Self::Reading => Vec::new(),
+            Self::Server => condition_tags(marking),
+        }
+    }
+}
+
+pub(super) struct EventUnits {
+    pub(super) units: Units,
+    pub(super) losses: Vec<Loss>,
+}
+
+impl EventUnits {
+    /// Converts the indicators of a view to the units of a MISP event, and lists what is lost. `None` if it has no
+    /// indicator.
+    pub(super) fn of(
+        formats: &Formats,
+        view: &VerifiedView,
+        target: ConversionTarget,
+    ) -> Result<Option<Self>, RebuildError> {
+        let format = formats.get(&view.share().media_type)?;
+        let schema = format.schema();
+        let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
+        let is_for_server = target == ConversionTarget::Server;
+
+        let mut builder = EventBuilder {
+            schema,
+            view,
+            target,
+            event_marking: &container.marking,
+            units: own_units(schema, view, &container.marking, format.name()),
+            tags: DescriptiveTags::of(schema, view),
+            event_conditions: target.condition_tags(&container.marking),
+            losses: LossCounter { has_texts: is_for_server, ..LossCounter::default() },
+        };
+
+        let attribute_count = builder.add_attributes();
+        if attribute_count == 0 {
+            return Ok(None);
+        }
+
+        builder.add_event_tags();
+        if is_for_server {
+            builder.add_server_tags(format.name());
+            builder.add_text_reports();
+        }
+        Ok(Some(Self { units: builder.units, losses: builder.losses.finish() }))
+    }
+}
+
+/// Collects the units of the event that a view is converted to.
+struct EventBuilder<'a> {
+    schema: &'a dyn Schema,
+    view: &'a VerifiedView,
+    target: ConversionTarget,
+    event_marking: &'a Marking,
+    units: Units,
+    tags: DescriptiveTags,
+    /// The tags with the event's conditions of use, which its attributes do not repeat.
+    event_conditions: Vec<String>,
+    losses: LossCounter,
+}
+
+impl EventBuilder<'_> {
+    /// Adds an attribute for each distinct indicator, and returns their number. Other units are counted for the loss report.
+    fn add_attributes(&mut self) -> usize {
+        let view = self.view;
+        let event_uuid = view.share().uuid;
+
+        // Where a value is both merely observed and marked for detection, a server gets only the latter.
+        let mut detection_uuids = HashSet::new();
+        if self.target == ConversionTarget::Server {
+            for indicator in indicator::indicators(self.schema, view).filter(|indicator| indicator.to_detect) {
+                detection_uuids.insert(self.target.attribute_uuid(&event_uuid, &indicator));
+            }
+        }
+
+        let mut added_uuids = HashSet::new();
+        for source in view.units().iter() {
+            let Some(mut indicator) = indicator::of_unit(self.schema, view, &source) else {
+                self.losses.add(self.schema, &source);
+                continue;
+            };
+            self.losses.has_expiry |= indicator.valid_until.is_some();
+
+            indicator.uuid = self.target.attribute_uuid(&event_uuid, &indicator);
+            if !indicator.to_detect && detection_uuids.contains(&indicator.uuid) {
+                continue;
+            }
+
+            // Units without a UUID of their own may repeat a value.
+            if added_uuids.insert(indicator.uuid) {
+                self.add_attribute(indicator, &source);
+            }
+        }
+        added_uuids.len()
+    }
+
+    /// Adds one attribute, with the tags of its source element and its own conditions of use.
+    fn add_attribute(&mut self, mut indicator: Indicator, source: &Unit) {
+        let path = member("Attribute", &indicator.uuid);
+        let marking = indicator.marking.merge(self.event_marking);
+        indicator.marking = marking.clone();
+        self.units.push(attribute(indicator, &path, self.target));
+
+        self.units.extend(self.tags.around(source).map(|(name, marking)| tag(name, marking, &path)));
+
+        let conditions = self.target.condition_tags(&marking);
+        let own_conditions = conditions.iter().filter(|name| !self.event_conditions.contains(name));
+        self.units.extend(own_conditions.map(|name| tag(name, &marking, &path)));
+    }
+
+    fn add_event_tags(&mut self) {
+        self.units.extend(self.tags.of_object.iter().map(|(name, marking)| tag(name, marking, &[key("Event")])));
+    }
+
+    /// Tags the event with its conditions of use, and with the format that it was converted from.
+    fn add_server_tags(&mut self, format_name: &str) {
+        let origin = origin_tag(format_name);
+        let names = self.event_conditions.iter().chain([&origin]);
+        self.units.extend(names.map(|name| tag(name, self.event_marking, &[key("Event")])));
+    }
+
+    /// Adds the object's descriptions and notes, as one event report for each marking.
+    fn add_text_reports(&mut self) {
+        let ReportTexts { by_marking, omitted } = ReportTexts::of(self.schema, self.view.units(), self.event_marking);
+        for (number, (marking, content)) in by_marking.into_iter().enumerate() {
+            // MISP has no tags on reports, so the name states the TLP.
+            let name = format!("Texts ({})", marking.tlp.label());
+            let uuid = element_uuid(&self.view.share().uuid, &format!("texts {number}"));
+            self.units.push(event_report(self.view, uuid, name, content, &marking));
+        }
+        self.losses.omitted_texts = omitted;
+    }
+}
+
+fn event_report(source: &VerifiedView, uuid: ObjectUuid, name: String, content: String, marking: &Marking) -> Unit {
+    let fields = [
+        ("uuid", uuid.hyphenated().into()),
+        ("name", name.into()),
+        ("content", content.into()),
+        ("timestamp", in_seconds(source.share().version.0).to_string().into()),
+        ("deleted", false.into()),
+    ];
+    Unit { uuid: Some(uuid), ..unit(UnitKind::Other, "EventReport", marking, &member("EventReport", &uuid), fields) }
+}
+
+/// The view that a MISP event with these units would have.
+pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedView, RebuildError> {
+    let share = source.share();
+    let version = ObjectVersion(in_seconds(share.version.0));
+    let marking = units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone());
+    let mut object = new_object(MISP_MEDIA_TYPE, share.uuid, version, marking, units, &[]);
+    object.native_digest = [0; 32];
+    // A zero seed is safe here, because the salted commitment tree never leaves this process.
+    VerifiedView::of_own(object, share.suite, AttributeSeed::new([0; 32])).map_err(|_| RebuildError::Overfull)
+}
+
+/// The strictest marking of the units. The share's marking is not used, because it also covers hidden units.
+pub(super) fn strictest(units: &Units) -> Marking {
+    units.markings().cloned().reduce(|all, marking| all.merge(&marking)).unwrap_or_else(Marking::unlabelled)
+}
+
+/// The container, the title and the creator, each under the marking that it had.
+fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, format: &str) -> Units {
+    let find = |role| {
+        let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
+        candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
+    };
+
+    let uuid = view.share().uuid;
+    let event = [key("Event")];
+    let fields = [("uuid", uuid.hyphenated().into()), ("analysis", "2".into())];
+    let mut units = vec![Unit { uuid: Some(uuid), ..unit(UnitKind::Container, "event", container, &event, fields) }];
+
+    let untitled = || (format!("Indicators ({format})"), container.clone());
+    let (title, marking) = find(FieldRoles::TITLE).unwrap_or_else(untitled);
+    units.push(unit(UnitKind::Other, "info", &marking, &event, [("info", title.into())]));
+
+    if let Some((name, mut marking)) = find(FieldRoles::CREATOR_NAME) {
+        let id = find(FieldRoles::CREATOR_ID).filter(|(id, _)| ObjectUuid::parse_hyphenated(id).is_ok());
+        marking = id.iter().fold(marking, |all, (_, marking)| all.merge(marking));
+        let fields = [("name", name.into())].into_iter().chain(id.map(|(id, _)| ("uuid", id.into())));
+        units.push(unit(UnitKind::Other, "Orgc", &marking, &[key("Event"), key("Orgc")], fields));
+    }
+    units.into()
+}
+
+/// Builds the unit of the MISP attribute for an indicator, with its fields below `path`.
+fn attribute(indicator: Indicator, path: &[PathStep], target: ConversionTarget) -> Unit {
+    let Indicator { uuid, type_name, value, marking, .. } = indicator;
+    let mut fields: Vec<(&str, Value)> = vec![
+        ("uuid", uuid.hyphenated().into()),
+        ("type", type_name.as_str().into()),
+        ("category", default_category(&type_name).unwrap_or("Other").into()),
+        ("value", value.into()),
+        ("to_ids", indicator.to_detect.into()),
+        ("timestamp", indicator.modified.to_string().into()),
+    ];
+
+    let format_time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
+    let valid_until = if target == ConversionTarget::Reading { indicator.valid_until } else { None };
+    let optional_fields = [
+        ("first_seen", indicator.first_seen.and_then(format_time)),
+        ("last_seen", indicator.last_seen.and_then(format_time)),
+        ("comment", indicator.comment),
+        ("valid_until", valid_until.and_then(format_time)),
+    ];
+    for (name, text) in optional_fields {
+        if let Some(text) = text {
+            fields.push((name, text.into()));
+        }
+    }
+
+    // The names of vendors and products would link every advisory to every other.
+    if target == ConversionTarget::Server && type_name == "text" {
+        fields.push(("disable_correlation", true.into()));
+    }
+
+    Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, path, fields) }
+}
+
+fn tag(name: &str, marking: &Marking, owner: &[PathStep]) -> Unit {
+    let place = [owner, &[key("Tag"), PathStep::Tag(name.into())]].concat();
+    unit(UnitKind::Tag, "tag", marking, &place, [("name", name.into())])
+}
+
+fn unit<'k>(
+    kind: UnitKind,
+    type_name: &str,
+    marking: &Marking,
+    place: &[PathStep],
+    fields: impl IntoIterator<Item = (&'k str, Value)>,
+) -> Unit {
+    let field =
+        |(name, value): (&str, Value)| Attribute { path: [place, &[key(name)]].concat(), value: value.to_string() };
+    Unit { attributes: fields.into_iter().map(field).collect(), ..new_unit(kind, type_name, marking) }
+}
+
+fn member(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
+    [key("Event"), key(list), PathStep::Uuid(uuid.0)]
+}
+
+fn key(name: &str) -> PathStep {
+    PathStep::Key(name.into())
+}
+
+/// Descriptive tags. Handling tags are left out, because markings carry that information.
+#[derive(Default)]
+struct DescriptiveTags {
+    of_object: BTreeMap<String, Marking>,
+    /// Keyed by the path of the outermost list element that contains the tag.
+    of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
+}
+
+impl DescriptiveTags {
+    fn of(schema: &dyn Schema, view: &VerifiedView) -> Self {
+        let mut tags = Self::default();
+        for unit in view.units().of_kind(UnitKind::Tag) {
+            let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
+            let known = match element_of(&unit) {
+                Some(element) if !is_of_object => tags.of_elements.entry(element.to_vec()).or_default(),
+                _ => &mut tags.of_object,
+            };
+            for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::of_tag(name) == Label::Other) {
+                if is_of_object || known.len() < TAGS_MAX {
+                    known.entry(name.into_owned()).or_insert_with(|| unit.marking.clone());
+                }
+            }
+        }
+        tags
+    }
+
+    fn around(&self, unit: &Unit) -> impl Iterator<Item = (&String, &Marking)> + use<'_> {
+        element_of(unit).and_then(|element| self.of_elements.get(element)).into_iter().flatten()
+    }
+}
+
+fn element_of(unit: &Unit) -> Option<&[PathStep]> {
+    let path = &unit.attributes.first()?.path;
+    path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
+}
+
+#[derive(Default)]
+struct LossCounter {
+    by_type: BTreeMap<String, usize>,
+    skipped_values: usize,
+    has_expiry: bool,
+    /// Whether descriptions and notes are carried over into the event.
+    has_texts: bool,
+    omitted_texts: usize,
+}
+
+impl LossCounter {
+    fn add(&mut self, schema: &dyn Schema, unit: &Unit) {
+        match unit.kind {
+            UnitKind::Attribute => self.skipped_values += 1,
+            UnitKind::Container | UnitKind::Tag => {}
+            _ if texts(schema, unit, FieldRoles::TITLE | FieldRoles::CREATOR_NAME).next().is_some() => {}
+            // A unit that is only a property of an element is not counted as a separate loss.
+            UnitKind::Other if unit.uuid.is_none() || schema.unit_role(unit) == UnitRole::Derived => {}
+            _ => {
+                let is_named = self.by_type.len() < TYPES_MAX || self.by_type.contains_key(&unit.type_name);
+                *self.by_type.entry(if is_named { unit.type_name.clone() } else { "other".into() }).or_default() += 1;
+            }
+        }
+    }
+
+    fn finish(self) -> Vec<Loss> {
+        let elements = self.by_type.iter().map(|(type_name, count)| format!("`{}` ({count})", printable(type_name)));
+        let elements = Vec::from_iter(elements).join(", ");
+        let texts = if self.has_texts { "texts and " } else { "" };
+        let rest = format!("everything but {texts}values, their times, comments and tags");
+        let lines = [
+            Some(if elements.is_empty() { rest } else { format!("{rest}, of {elements}") }),
+            (self.omitted_texts > 0).then(|| format!("texts beyond the size limit ({})", self.omitted_texts)),
+            (self.skipped_values > 0).then(|| format!("revoked or generalised values ({})", self.skipped_values)),
+            self.has_expiry.then(|| "the expiry times of indicators".to_owned()),
+        ];
+        lines.into_iter().flatten().map(|what| Loss { what }).collect()
+    }
+}

@@ -1,0 +1,46 @@
+//! The descriptions, notes and remediations of an object, as Markdown for event reports.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+use cresset_protocol::object::units::Units;
+
+use crate::values::fields::texts;
+use crate::values::labelling::printable;
+
+/// Maximum total size of an event's reports. MISP renders each report as one page.
+const TEXTS_BYTES_MAX: usize = 1 << 20;
+
+/// The texts of an object that belong to no single value.
+#[derive(Default)]
+pub(super) struct ReportTexts {
+    /// One report for each marking, so that a stricter text does not restrict the others.
+    pub(super) by_marking: BTreeMap<Marking, String>,
+    pub(super) omitted: usize,
+}
+
+impl ReportTexts {
+    pub(super) fn of(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
+        let mut reports = Self::default();
+        let mut bytes = 0;
+
+        let is_prose = |kind| matches!(kind, UnitKind::Object | UnitKind::Other);
+        for unit in units.iter().filter(|unit| is_prose(unit.kind) && schema.unit_role(unit) != UnitRole::Derived) {
+            let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
+            for text in prose.filter(|text| !text.trim().is_empty()) {
+                let name = texts(schema, &unit, FieldRoles::NAME).next().map(|name| format!(": {}", printable(&name)));
+                let section = format!("## {}{}\n\n{text}\n\n", printable(&unit.type_name), name.unwrap_or_default());
+                if bytes + section.len() > TEXTS_BYTES_MAX {
+                    reports.omitted += 1;
+                    continue;
+                }
+
+                bytes += section.len();
+                reports.by_marking.entry(unit.marking.merge(container)).or_default().push_str(&section);
+            }
+        }
+        reports
+    }
+}

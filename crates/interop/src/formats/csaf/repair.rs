@@ -1,0 +1,117 @@
+//! Makes a redacted advisory valid again, so that its readers' tools accept it.
+
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::{Value, json};
+
+use super::{CsafVersion, Violation, validate, write_labels};
+use crate::values::json::parse;
+use crate::values::timestamps;
+
+/// Placeholder for a mandatory text that is withheld.
+const WITHHELD: &str = "Withheld";
+/// Each round removes one level of empty or dangling members.
+const ROUNDS_MAX: usize = 80;
+
+/// Leaves a valid document unchanged, so that a withheld note leaves no trace. Otherwise fills mandatory metadata with
+/// placeholders, removes references to withheld parts, and falls back to the base profile if necessary.
+pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
+    let violations = |text: &[u8]| parse(text).map(|parsed| validate(&parsed)).unwrap_or_default();
+    if violations(&text).is_empty() {
+        return text;
+    }
+
+    let Ok(mut document) = serde_json::from_slice(&text) else { return text };
+    complete_head(&mut document, view);
+
+    let mut text = document.to_string();
+    for _ in 0..ROUNDS_MAX {
+        let found = violations(text.as_bytes());
+        if found.is_empty() {
+            break;
+        }
+        prune(&mut document, &found);
+        if std::mem::replace(&mut text, document.to_string()) == text {
+            break;
+        }
+    }
+    text.into_bytes()
+}
+
+fn is_in_head(pointer: &str) -> bool {
+    matches!(pointer, "" | "/document") || pointer.starts_with("/document/tracking")
+}
+
+/// Fills in the mandatory metadata that a redacted advisory lacks, with placeholders and with values from its
+/// share.
+fn complete_head(document: &mut Value, view: &VerifiedView) {
+    let share = view.share();
+    let is_2_1 = document.pointer("/document/csaf_version").is_some_and(|version| version == "2.1");
+    let standard = if is_2_1 { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
+
+    let time = timestamps::iso(share.version.0);
+    let mut defaults = json!({ "document": {
+        "category": "csaf_base",
+        "publisher": { "category": "other", "name": WITHHELD, "namespace": "https://withheld.invalid" },
+        "title": WITHHELD,
+        "tracking": {
+            "id": share.uuid.hyphenated(), "status": "final", "version": "1",
+            "current_release_date": time, "initial_release_date": time,
+            "revision_history": [{ "date": time, "number": "1" }],
+        },
+    }});
+
+    if is_2_1 {
+        fill(&mut defaults, json!({ "$schema": standard.schema_url() }));
+    }
+
+    // The first unit is the container, whose marking is that of the whole advisory.
+    if let Some(container) = view.units().first() {
+        let label = write_labels(&container.marking, standard).labels.tlp;
+        fill(&mut defaults, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
+    }
+
+    fill(document, defaults);
+
+    // Each revision needs a summary, which policy may have withheld.
+    let history = document.pointer_mut("/document/tracking/revision_history").and_then(Value::as_array_mut);
+    if let Some(revisions) = history {
+        for revision in revisions {
+            fill(revision, json!({ "summary": WITHHELD }));
+        }
+    }
+}
+
+/// Adds the members of `defaults` that an object lacks, at any depth.
+pub(super) fn fill(value: &mut Value, defaults: Value) {
+    let (Value::Object(members), Value::Object(defaults)) = (value, defaults) else { return };
+    for (key, default) in defaults {
+        match members.get_mut(&key) {
+            Some(member) => fill(member, default),
+            None => drop(members.insert(key, default)),
+        }
+    }
+}
+
+/// Removes the values that `violations` point to. If none can be removed, falls back to the base profile.
+fn prune(document: &mut Value, violations: &[Violation]) {
+    let faults =
+        violations.iter().filter(|violation| !violation.test.starts_with("6.1.27.") && !is_in_head(&violation.pointer));
+    // Remove the whole statement, because without `product_ids` it would apply to all products.
+    let mut pointers: Vec<&str> = faults.map(|violation| violation.pointer.trim_end_matches("/product_ids")).collect();
+    if pointers.is_empty()
+        && let Some(category) = document.pointer_mut("/document/category")
+    {
+        *category = "csaf_base".into();
+    }
+
+    // Remove in reverse order, so that the remaining array indices stay valid.
+    pointers.sort_by_cached_key(|pointer| pointer.split('/').map(|step| (step.len(), step)).collect::<Vec<_>>());
+    pointers.dedup();
+    for (parent, last) in pointers.iter().rev().filter_map(|pointer| pointer.rsplit_once('/')) {
+        match (document.pointer_mut(parent), last.parse::<usize>()) {
+            (Some(Value::Array(items)), Ok(index)) if index < items.len() => drop(items.remove(index)),
+            (Some(Value::Object(members)), _) => drop(members.remove(last)),
+            _ => {}
+        }
+    }
+}

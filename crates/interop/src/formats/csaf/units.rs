@@ -1,0 +1,171 @@
+//! Cuts an advisory into units, and marks each.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use super::advisory::{Advisory, file_name, file_uuid};
+use super::labels;
+use crate::formats::format::{ParseError, ParsedObject, Warning, new_object};
+use crate::values::json::Step::{Index, Key};
+use crate::values::json::{self, Step, UnitSpec, Value};
+use crate::values::labelling::{LabelCollector, StatedHandling};
+
+/// Maximum number of parts for which label warnings are reported.
+const WARNED_PARTS_MAX: usize = 50;
+
+/// The media type of advisories.
+pub const CSAF_MEDIA_TYPE: &str = "application/csaf+json";
+
+/// The unit type of a list's items, if they can be withheld individually.
+fn item_type(list: &str) -> Option<&'static str> {
+    Some(match list {
+        "acknowledgments" => "acknowledgment",
+        "first_known_exploitation_dates" => "exploitation",
+        "flags" => "flag",
+        "ids" => "id",
+        "involvements" => "involvement",
+        "metrics" | "scores" => "score",
+        "notes" => "note",
+        "references" => "reference",
+        "remediations" => "remediation",
+        "threats" => "threat",
+        _ => return None,
+    })
+}
+
+/// Whether labels in this member are excluded from its parent's marking.
+fn is_apart(key: &str) -> bool {
+    item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
+}
+
+/// Cuts an advisory into units, each with its own marking, and returns them as one object.
+pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
+    let advisory = Advisory::read(document)?;
+    let mut warnings = Vec::new();
+
+    // All parts refer to the metadata and the product tree, so a label there applies to the whole advisory.
+    let distribution = document.get("document").map(|head| labels::stated(head, &mut warnings)).unwrap_or_default();
+    let handling = with_labels_in(document, &distribution, "advisory", &mut warnings);
+    let marking = handling.marking()?;
+
+    let container = UnitSpec::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());
+    let mut rules =
+        UnitRules { tracking_id: &advisory.id, handling: &handling, marking: &marking, warnings: BTreeMap::new() };
+    let units = json::cut(document, container, |path, value| rules.choose_unit(path, value))?;
+    warnings.extend(rules.warnings.into_values().flatten());
+
+    let mut object =
+        new_object(CSAF_MEDIA_TYPE, advisory.uuid(), advisory.version, marking, units, document.raw.as_bytes());
+    object.source = Some(advisory.namespace);
+    Ok(ParsedObject { object, warnings })
+}
+
+/// Decides which values of one advisory become units, and how they are marked.
+struct UnitRules<'a> {
+    tracking_id: &'a str,
+    /// The labels of the whole advisory.
+    handling: &'a StatedHandling,
+    /// The marking that results from `handling`.
+    marking: &'a Marking,
+    /// Keyed by location, because `json::cut` may call the rule twice for one value.
+    warnings: BTreeMap<String, Vec<Warning>>,
+}
+
+impl UnitRules<'_> {
+    /// Returns the unit that the value at `path` becomes, or `None` if the value stays in its parent's unit.
+    fn choose_unit(&mut self, path: &[Step<'_>], value: &Value<'_>) -> Result<Option<UnitSpec>, ParseError> {
+        let unit = match path {
+            // Parts with free text, in which the author may have written a stricter label.
+            [Key("document"), Key("tracking"), Key("revision_history"), Index(_), Key("summary")] => {
+                UnitSpec::new(UnitKind::Other, "revision", self.read_part_marking(path, value)?)
+            }
+            [Key("document"), Key(list), Index(_)] | [Key("vulnerabilities"), Index(_), Key(list), Index(_)] => {
+                let Some(type_name) = item_type(list) else { return Ok(None) };
+                UnitSpec::new(UnitKind::Other, type_name, self.read_part_marking(path, value)?)
+            }
+            [Key("vulnerabilities"), Index(_)] => {
+                UnitSpec::new(UnitKind::Object, "finding", self.read_part_marking(path, value)?)
+            }
+
+            // Parts without labels of their own.
+            [Key("document"), Key("tracking"), Key("id")] => {
+                let uuid = file_uuid(&file_name(self.tracking_id));
+                self.new_unit(UnitKind::Attribute, "advisory-id").with_uuid(uuid)
+            }
+            [Key("vulnerabilities"), Index(_), Key("cve")] => self.new_unit(UnitKind::Attribute, "vulnerability"),
+            [Key("vulnerabilities"), Index(_), Key("product_status"), Key(_)] => {
+                self.new_unit(UnitKind::Other, "status")
+            }
+            [Key("product_tree"), inner_path @ ..] => {
+                let Some((kind, type_name)) = in_product_tree(inner_path, value) else { return Ok(None) };
+                self.new_unit(kind, type_name)
+            }
+
+            [Key("document" | "vulnerabilities")] => return Ok(None),
+            // Keep `$schema` out of the container unit, so that detectors can withhold single fields of `document`.
+            [Key(_)] => self.new_unit(UnitKind::Other, "member"),
+            _ => return Ok(None),
+        };
+        Ok(Some(unit))
+    }
+
+    /// A unit with the advisory's marking.
+    fn new_unit(&self, kind: UnitKind, type_name: &str) -> UnitSpec {
+        UnitSpec::new(kind, type_name, self.marking.clone())
+    }
+
+    /// The advisory's marking, restricted by the labels in the texts of one part.
+    fn read_part_marking(&mut self, path: &[Step<'_>], part: &Value<'_>) -> Result<Marking, ParseError> {
+        let place = format!("part ({})", pointer(path));
+        let mut warnings = Vec::new();
+        let part_marking = with_labels_in(part, self.handling, &place, &mut warnings).marking()?;
+        if !warnings.is_empty() && self.warnings.len() < WARNED_PARTS_MAX {
+            self.warnings.insert(place, warnings);
+        }
+
+        // Merging lets units with equal markings share one allocation.
+        Ok(self.marking.merge(&part_marking))
+    }
+}
+
+/// Names, CPEs and package URLs are attributes, so that search finds them.
+fn in_product_tree(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'static str)> {
+    Some(match path {
+        [] => (UnitKind::Other, "product-tree"),
+        [.., Key("branches"), Index(_)] => match value.text_at("category").as_deref() {
+            Some("vendor") => (UnitKind::Attribute, "vendor"),
+            Some("product_family" | "product_name") => (UnitKind::Attribute, "product"),
+            Some("host_name") => (UnitKind::Object, "host"),
+            _ => (UnitKind::Object, "branch"),
+        },
+        [.., Key("product" | "full_product_name")] | [Key("full_product_names"), Index(_)] => {
+            (UnitKind::Attribute, "product")
+        }
+        [.., Key("cpe")] => (UnitKind::Attribute, "cpe"),
+        [.., Key("purl")] | [.., Key("purls"), Index(_)] => (UnitKind::Attribute, "purl"),
+        [Key("product_groups"), Index(_)] => (UnitKind::Object, "product-group"),
+        [Key("relationships" | "product_paths"), Index(_)] => (UnitKind::Object, "relationship"),
+        _ => return None,
+    })
+}
+
+fn with_labels_in(
+    value: &Value<'_>,
+    around: &StatedHandling,
+    place: &str,
+    warnings: &mut Vec<Warning>,
+) -> StatedHandling {
+    let mut reading = LabelCollector::new(place, warnings);
+    labels::read_texts(value, is_apart, around.tlp.max(around.floor).unwrap_or(Tlp::Clear), &mut reading);
+    around.and(&reading.finish())
+}
+
+fn pointer(path: &[Step<'_>]) -> String {
+    let step = |step: &Step<'_>| match step {
+        Key(key) => format!("/{key}"),
+        Index(index) => format!("/{index}"),
+    };
+    path.iter().map(step).collect()
+}

@@ -1,0 +1,39 @@
+//! Validation of CSAF 2.0 and 2.1: the structure that the JSON schemas demand, then the mandatory tests of section 6.1.
+//!
+//! Tests that need a registry not shipped with the hub are partial or absent: see `protocol-spec/04-object.md`.
+
+mod cvss;
+mod cwe;
+mod document;
+mod node;
+mod products;
+mod profiles;
+mod report;
+mod shape;
+mod shape_check;
+mod structure;
+mod syntax;
+mod tracking;
+mod vulnerabilities;
+
+use super::CsafVersion;
+use crate::values::json::Value;
+use node::LocatedValue;
+use report::ValidationReport;
+pub use report::{SCHEMA, Violation};
+pub(super) use syntax::timestamp;
+
+/// Validates a document from [`json::parse`](crate::json::parse). Returns its violations, schema violations first.
+pub fn validate(document: &Value<'_>) -> Vec<Violation> {
+    let root = LocatedValue::root(document);
+    let version = if root.is("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
+    let mut report = ValidationReport { version, violations: Vec::new() };
+    structure::ROOT.check(SCHEMA, &root, &mut report);
+    let tree = products::ProductGroups::check(&root, &mut report);
+    document::check(&root, &mut report);
+    let released = tracking::check(&root, &mut report);
+    vulnerabilities::check(&root, &tree, released, &mut report);
+    profiles::check(&root, &tree, &mut report);
+    report.require(!tree.is_exhausted(), "limit", &root, "its product groups expand to too many products");
+    report.violations
+}

@@ -1,0 +1,104 @@
+//! Checks a JSON value against its expected shape.
+
+use std::collections::HashSet;
+
+use super::node::LocatedValue;
+use super::shape::{SchemaField, SchemaShape};
+use super::{ValidationReport, structure};
+use crate::values::json::Kind;
+
+impl SchemaShape {
+    /// Checks that `node` has this shape, recursively. Reports each violation under the name `test`.
+    pub(super) fn check(self, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
+        let text = node.value.text();
+        match self {
+            Self::Text => {
+                report.require(text.is_some_and(|text| !text.is_empty()), test, node, "must be a non-empty string");
+            }
+            Self::Matching(is_valid, description) => {
+                if !text.as_deref().is_some_and(is_valid) {
+                    report.add(test, node, format!("must be {description}"));
+                }
+            }
+            Self::OneOf(choices) => {
+                let is_listed = text.is_some_and(|text| choices.split(' ').any(|choice| choice == text));
+                if !is_listed {
+                    report.add(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
+                }
+            }
+            Self::Boolean => {
+                report.require(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
+            }
+
+            Self::AnyObject => {
+                report.require(node.members().next().is_some(), test, node, "must be a non-empty object")
+            }
+            Self::Object(members_min, fields) => check_object(members_min, fields, test, node, report),
+            Self::List(item) => item.check_items(1, test, node, report),
+            Self::Set(items_min, item) => {
+                item.check_items(items_min, test, node, report);
+                check_distinct_items(test, node, report);
+            }
+
+            Self::Changed(shape_2_0, shape_2_1) => {
+                let shape = if report.is_2_1() { shape_2_1 } else { shape_2_0 };
+                shape.check(test, node, report);
+            }
+            Self::Test(test, shape) => shape.check(test, node, report),
+            Self::Branch => {
+                structure::BRANCH.check(test, node, report);
+                let is_exclusive = node.members().count() <= 3;
+                report.require(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
+            }
+        }
+    }
+
+    fn check_items(self, items_min: usize, test: &'static str, list: &LocatedValue<'_>, report: &mut ValidationReport) {
+        if list.items().take(items_min).count() < items_min {
+            report.add(test, list, format!("must be an array of {items_min} or more items"));
+        }
+        list.items().for_each(|item| self.check(test, &item, report));
+    }
+}
+
+/// Reports each item of `list` that equals an earlier one.
+fn check_distinct_items(test: &'static str, list: &LocatedValue<'_>, report: &mut ValidationReport) {
+    let mut seen = HashSet::new();
+    for item in list.items() {
+        // Parsing sorts the keys and unifies the escapes.
+        let canonical = match serde_json::from_str::<serde_json::Value>(item.value.raw) {
+            Ok(parsed) => parsed.to_string(),
+            Err(_) => item.value.raw.to_owned(),
+        };
+        report.require(seen.insert(canonical), test, &item, "repeats an earlier item");
+    }
+}
+
+/// Checks an object against those `fields` that exist in the document's CSAF version.
+fn check_object(
+    members_min: usize,
+    fields: &[SchemaField],
+    test: &'static str,
+    node: &LocatedValue<'_>,
+    report: &mut ValidationReport,
+) {
+    let Kind::Object(members) = &node.value.kind else { return report.add(test, node, "must be an object") };
+    let version = report.version;
+    let fields = fields.iter().filter(|field| field.only_in.is_none_or(|only| only == version));
+
+    for field in fields.clone().filter(|field| field.is_required && !node.has(field.name)) {
+        report.add(test, node, format!("lacks `{}`", field.name));
+    }
+    if members.len() < members_min {
+        report.add(test, node, format!("must have {members_min} or more members"));
+    }
+
+    for (key, member) in node.members() {
+        match fields.clone().find(|field| field.name == key) {
+            Some(field) => field.shape.check(test, &member, report),
+
+            // CSAF 2.0 tolerates unknown members.
+            None => report.require(!report.is_2_1(), test, &member, "is not a member that CSAF 2.1 allows here"),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The text found in a file, collected within the size limits.
+
+use crate::values::extraction_error::ExtractionError;
+
+pub(super) type Result<T, E = ExtractionError> = std::result::Result<T, E>;
+
+/// Maximum text extracted from one file.
+pub(super) const TEXT_BYTES_MAX: usize = 64 << 20;
+/// Maximum decompressed size of one file. A spreadsheet of 500,000 rows has about 100 MiB of XML.
+pub(crate) const INFLATED_BYTES_MAX: usize = 256 << 20;
+
+/// The text extracted from a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ExtractedText {
+    /// The text fragments found.
+    pub pieces: Vec<TextFragment>,
+    /// Why some or all of it could not be read.
+    pub unread: Option<ExtractionError>,
+}
+
+impl ExtractedText {
+    /// The text of each piece.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        self.pieces.iter().map(|piece| piece.text.as_str())
+    }
+
+    /// All pieces as one text with an empty line between them, and properties as `name: value`.
+    pub fn text(&self) -> String {
+        let mut text = String::new();
+        for piece in &self.pieces {
+            if let TextLocation::Property(name) = &piece.place {
+                text.extend([name, ": "]);
+            }
+            text.extend([&piece.text, "\n\n"]);
+        }
+        text
+    }
+}
+
+/// A fragment of text from a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TextFragment {
+    /// Where in the file the text was found.
+    pub place: TextLocation,
+    /// The text, with line breaks between paragraphs and rows, and tabs between cells.
+    pub text: String,
+}
+
+impl TextFragment {
+    pub(crate) fn property(name: &str, value: &str) -> Self {
+        Self { place: TextLocation::Property(name.to_owned()), text: value.to_owned() }
+    }
+}
+
+/// The part of a file in which a text was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TextLocation {
+    /// The content. In a PDF it includes headers and footers.
+    Body,
+    /// A header, a footer or a watermark.
+    Margin,
+    /// A comment, or a speaker's note.
+    Comment,
+    /// A property with its name: `title`, `MSIP_Label_…_Name`, `sheet`.
+    Property(String),
+}
+
+/// Collects the pieces of one file within the limits.
+#[derive(Default)]
+pub(super) struct TextCollector {
+    pub(super) found: ExtractedText,
+    pub(super) text_left: usize,
+    pub(super) inflated_left: usize,
+    pub(super) depth: usize,
+    /// The pieces that came from the current pages or the main text of the outermost file.
+    pub(super) body: std::ops::Range<usize>,
+}
+
+impl TextCollector {
+    pub(super) fn new() -> Self {
+        Self { text_left: TEXT_BYTES_MAX, inflated_left: INFLATED_BYTES_MAX, ..Self::default() }
+    }
+
+    /// Reads with what is left of a shared budget for decompressed bytes.
+    pub(super) fn within(inflated_left: &mut usize, read: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
+        let mut sink = Self { inflated_left: *inflated_left, ..Self::new() };
+        let outcome = read(&mut sink);
+        *inflated_left = sink.inflated_left;
+        outcome.map(|()| sink)
+    }
+
+    /// Marks the pieces from this position on as the body.
+    pub(super) fn mark_body(&mut self, first: usize) {
+        if self.depth == 0 {
+            self.body = first..self.found.pieces.len();
+        }
+    }
+
+    /// Adds a text, or as much of it as fits.
+    pub(super) fn push(&mut self, place: TextLocation, text: &str) -> Result<()> {
+        let text = text.trim_end();
+        if text.is_empty() {
+            return Ok(());
+        }
+
+        let name = if let TextLocation::Property(name) = &place { name.len() } else { 0 };
+        let room = self.text_left.checked_sub(2 * size_of::<TextFragment>() + name).ok_or(ExtractionError::TooLarge)?;
+        let (kept, rest) = text.split_at(text.floor_char_boundary(room));
+
+        self.text_left = room - kept.len();
+        self.found.pieces.push(TextFragment { place, text: kept.to_owned() });
+        if rest.is_empty() { Ok(()) } else { Err(ExtractionError::TooLarge) }
+    }
+
+    /// Charges decompressed bytes, or equivalent work or memory, to the budget.
+    pub(super) fn spend(&mut self, bytes: usize) -> Result<()> {
+        spend(&mut self.inflated_left, bytes)
+    }
+
+    /// Records that something was not read. The first reason is kept.
+    pub(super) fn note(&mut self, reason: ExtractionError) {
+        self.found.unread.get_or_insert(reason);
+    }
+}
+
+pub(super) fn spend(budget: &mut usize, bytes: usize) -> Result<()> {
+    let left = budget.checked_sub(bytes);
+    *budget = left.unwrap_or(0);
+    left.map(drop).ok_or(ExtractionError::TooLarge)
+}
+
+pub(super) fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
+    bytes.windows(wanted.len()).position(|window| window.first() == wanted.first() && window == wanted)
+}

@@ -1,0 +1,139 @@
+//! Extracts text and metadata from PDF, Office Open XML, OpenDocument, mail and text files, to find labels and personal data.
+//!
+//! Extraction never fails: it returns what it found, and why the rest was unreadable. All parts of a file share one budget for
+//! decompressed bytes and one for text.
+
+mod archive;
+mod code_page;
+mod collector;
+mod grid;
+pub(crate) mod html;
+pub(crate) mod mail;
+mod office;
+mod pdf;
+mod text;
+mod xml;
+
+pub use crate::values::extraction_error::ExtractionError;
+pub(crate) use archive::{Archive, is_zip};
+pub use code_page::CodePage;
+pub(crate) use code_page::{CodePageGuess, LegacyText};
+pub(crate) use collector::INFLATED_BYTES_MAX;
+pub use collector::{ExtractedText, TextFragment, TextLocation};
+use collector::{Result, TEXT_BYTES_MAX, TextCollector, find, spend};
+pub(crate) use grid::{CellSpan, TableTextWriter, tsv_cell};
+pub(crate) use pdf::is_pdf;
+pub use text::decode_text;
+pub(crate) use text::{declares_quoted_printable, encoded_content, windows_1252};
+pub(crate) use xml::attributes;
+
+pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
+
+/// Maximum nesting of embedded documents, such as a chart's workbook.
+const EMBEDDING_DEPTH_MAX: usize = 2;
+
+const ARCHIVES: [&[u8]; 6] = [b"\x1f\x8b", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh", b"7z\xbc\xaf", b"Rar!"];
+const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM\0*"];
+
+/// Extracts text from any file. For an unknown format, returns the runs of printable characters.
+pub fn read(file: &[u8]) -> ExtractedText {
+    let mut sink = TextCollector::new();
+    read_into(&mut sink, file);
+    sink.found
+}
+
+/// Extracts text from an object's attachments. They share one file's decompression budget, plus `RATIO` times their size.
+#[derive(Default)]
+pub(crate) struct AttachmentExtractor {
+    /// Bytes decompressed beyond the `RATIO` allowance.
+    overdrawn: usize,
+}
+
+impl AttachmentExtractor {
+    /// A compression ratio that ordinary documents do not reach.
+    const RATIO: usize = 50;
+
+    /// Extracts the next file's text. Returns `None` if earlier files left too little budget.
+    pub(crate) fn text(&mut self, file: &[u8]) -> Option<String> {
+        self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
+        let allowed = INFLATED_BYTES_MAX - self.overdrawn;
+        let mut sink = TextCollector { inflated_left: allowed, ..TextCollector::new() };
+        read_into(&mut sink, file);
+        self.overdrawn += allowed - sink.inflated_left;
+        (sink.inflated_left > 0 || allowed == INFLATED_BYTES_MAX).then(|| sink.found.text())
+    }
+}
+
+/// Extracts the headers, footers, comments, text boxes and properties of an `.xlsx` or `.ods` file. Every part is decompressed
+/// within the limits, so a successful call also rules out a decompression bomb.
+///
+/// # Errors
+/// Fails if the file is encrypted, damaged, too large, or not an office document.
+pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> {
+    outside_cells_within(file, &mut { INFLATED_BYTES_MAX })
+}
+
+/// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
+pub(crate) fn outside_cells_within(file: &[u8], inflated_left: &mut usize) -> Result<Vec<TextFragment>> {
+    Ok(TextCollector::within(inflated_left, |sink| office::read(sink, file, xml::CellHandling::Skip))?.found.pieces)
+}
+
+/// The text of a PDF or Word document, split into the visible body and the rest.
+pub(crate) struct DocumentText {
+    /// The current pages in their order, or the main text.
+    pub(crate) body: Vec<String>,
+    /// Margins, comments, properties, embedded files and earlier revisions.
+    pub(crate) other: Vec<TextFragment>,
+    pub(crate) unread: Option<ExtractionError>,
+}
+
+/// # Errors
+/// Fails if the file is encrypted, damaged or too large.
+pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
+    let read = |sink: &mut TextCollector| {
+        if is_zip(file) { office::read(sink, file, xml::CellHandling::Read) } else { pdf::read(sink, file) }
+    };
+    let TextCollector { found: ExtractedText { mut pieces, unread }, body, .. } =
+        TextCollector::within(inflated_left, read)?;
+    if let Some(reason @ (ExtractionError::Damaged | ExtractionError::TooLarge)) = unread {
+        return Err(reason);
+    }
+    let body = pieces.extract_if(body, |piece| piece.place == TextLocation::Body).map(|piece| piece.text).collect();
+    Ok(DocumentText { body, other: pieces, unread })
+}
+
+fn read_into(sink: &mut TextCollector, file: &[u8]) {
+    let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
+    let outcome = if pdf::is_pdf(file) {
+        pdf::read(sink, file)
+    } else if is_zip(file) {
+        office::read(sink, file, xml::CellHandling::Read)
+    } else if let Some(text) = decode_text(file) {
+        return text::read(sink, file, &text).unwrap_or_else(|reason| sink.note(reason));
+    } else if begins_with(&ARCHIVES) {
+        Err(ExtractionError::Archive)
+    } else if begins_with(&IMAGES) {
+        Err(ExtractionError::Image)
+    } else {
+        Err(ExtractionError::Binary)
+    };
+
+    if let Err(reason) = outcome {
+        sink.note(reason);
+        sink.push(TextLocation::Body, &text::printable_runs(file)).unwrap_or_else(|reason| sink.note(reason));
+    }
+}
+
+impl TextCollector {
+    fn embedded(&mut self, file: &[u8]) {
+        if self.depth == EMBEDDING_DEPTH_MAX {
+            return self.note(ExtractionError::Embedded);
+        }
+
+        let before = self.found.unread.take();
+        self.depth += 1;
+        read_into(self, file);
+        self.depth -= 1;
+        self.found.unread = before.or(self.found.unread.map(|_| ExtractionError::Embedded));
+    }
+}

@@ -1,0 +1,183 @@
+//! The objects of a PDF, found in one pass from its first byte to its last. The cross-reference table is not needed for that.
+
+use std::collections::{HashMap, HashSet};
+
+use lopdf::{DecompressError, Dictionary, Object, Stream};
+
+use super::syntax::{Lexer, Token, integer};
+use crate::formats::extract::{ExtractionError, Result, TextCollector, TextLocation, find};
+
+/// Maximum number of objects and nested values. A tagged report has about 2,000 per page.
+const VALUES_MAX: usize = 1_000_000;
+/// Maximum decompressed size of a stream.
+const STREAM_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Default)]
+pub(super) struct PdfObjects {
+    all: Vec<Object>,
+    /// The position of the latest object with each number.
+    latest: HashMap<u32, usize>,
+}
+
+impl PdfObjects {
+    pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<Self> {
+        let mut lexer = Lexer { rest: file, values_left: VALUES_MAX };
+        let mut objects = Self::default();
+        for (number, object) in scan(sink, &mut lexer)? {
+            match object {
+                Object::Stream(stream) if stream.dict.has_type(b"ObjStm") => {
+                    let first = stream.dict.get(b"First").ok().and_then(integer).ok_or(ExtractionError::Damaged)?;
+                    lexer.values_left = objects.unpack(&decode(sink, &stream)?, first, lexer.values_left)?;
+                }
+                object => objects.add(number, object),
+            }
+        }
+        Ok(objects)
+    }
+
+    fn add(&mut self, number: u32, object: Object) {
+        self.latest.insert(number, self.all.len());
+        self.all.push(object);
+    }
+
+    /// Adds the objects of an object stream, and returns the remaining value budget.
+    fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize> {
+        let (index, body) = bytes.split_at_checked(first).ok_or(ExtractionError::Damaged)?;
+        let mut index = Lexer { rest: index, values_left: 0 };
+        let mut lexer = Lexer { rest: body, values_left };
+        let mut next_number = || match index.token() {
+            Ok(Some(Token::Value(number))) => integer::<u32>(&number),
+            _ => None,
+        };
+
+        while let (Some(number), Some(offset)) = (next_number(), next_number()) {
+            // Offsets only grow, so no byte is read twice.
+            let rest = body.get(offset as usize..).filter(|rest| rest.len() <= lexer.rest.len());
+            lexer.rest = rest.ok_or(ExtractionError::Damaged)?;
+            lexer.count_value()?;
+            if let Some(Token::Value(object)) = lexer.token()? {
+                self.add(number, object);
+            }
+        }
+        Ok(lexer.values_left)
+    }
+
+    /// All objects, those that a later revision replaced included.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Object> {
+        self.all.iter()
+    }
+
+    /// The pages of the latest revision, in the order of its page tree.
+    pub(super) fn current_pages(&self) -> Vec<&Dictionary> {
+        let latest_first = || self.all.iter().rev().filter_map(|object| object.as_dict().ok());
+        let root = latest_first()
+            .find(|node| node.has_type(b"Catalog"))
+            .and_then(|catalog| self.dictionary(catalog, b"Pages"))
+            .or_else(|| latest_first().find(|node| node.has_type(b"Pages") && !node.has(b"Parent")));
+
+        let mut pending = Vec::from_iter(root);
+        let mut seen = HashSet::new();
+        let mut pages = Vec::new();
+        while let Some(node) = pending.pop() {
+            let kids = self.items(node, b"Kids");
+            if node.has_type(b"Page") {
+                pages.push(node);
+            } else if seen.insert(kids.as_ptr()) {
+                pending.extend(kids.iter().rev().filter_map(|kid| self.resolve(kid).as_dict().ok()));
+            }
+        }
+        pages
+    }
+
+    pub(super) fn resolve<'o>(&'o self, object: &'o Object) -> &'o Object {
+        let Object::Reference((number, _)) = object else { return object };
+        self.latest.get(number).and_then(|position| self.all.get(*position)).unwrap_or(object)
+    }
+
+    pub(super) fn get<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Object> {
+        members.as_hashmap().get(key).map(|value| self.resolve(value))
+    }
+
+    pub(super) fn dictionary<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Dictionary> {
+        self.get(members, key)?.as_dict().ok()
+    }
+
+    /// The items of a member that is an array, or else the member itself.
+    pub(super) fn items<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> &'o [Object] {
+        match self.get(members, key) {
+            Some(Object::Array(items)) => items,
+            other => other.map_or(&[], std::slice::from_ref),
+        }
+    }
+}
+
+/// The objects outside object streams, with their numbers.
+fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
+    let mut objects = Vec::new();
+
+    // An object begins with `number generation obj`, so its number comes two tokens before the keyword.
+    let mut last_two_numbers = [None; 2];
+    let mut open_object = None;
+
+    while let Some(token) = lexer.token()? {
+        match token {
+            Token::Value(Object::Dictionary(trailer)) if trailer.has(b"Encrypt") => {
+                return Err(ExtractionError::Encrypted);
+            }
+            Token::Value(value) => match open_object.take() {
+                Some(number) => {
+                    lexer.count_value()?;
+                    objects.push((number, value));
+                }
+                None => last_two_numbers = [last_two_numbers[1], integer::<u32>(&value)],
+            },
+            Token::Keyword(b"obj") => open_object = last_two_numbers[0],
+            Token::Keyword(b"stream") => {
+                // The dictionary that was just read describes this stream.
+                let Some((number, Object::Dictionary(members))) = objects.pop() else {
+                    return Err(ExtractionError::Damaged);
+                };
+                let content = stream_content(lexer, members.get(b"Length").ok().and_then(integer))?;
+                objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
+            }
+            Token::Keyword(_) => open_object = None,
+            Token::Comment(text) => sink.push(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
+        }
+    }
+
+    Ok(objects)
+}
+
+/// Reads the bytes after `stream`. If the length is wrong or indirect, reads up to the next `endstream`.
+fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8]> {
+    const END: &[u8] = b"endstream";
+    for line_end in [b" ", b"\r", b"\n"] {
+        lexer.take(usize::from(lexer.rest.starts_with(line_end)));
+    }
+    let rest = lexer.rest;
+    let is_end =
+        |at: &usize| (0..=2).any(|gap| rest.get(at.saturating_add(gap)..).is_some_and(|it| it.starts_with(END)));
+    let length = length.filter(is_end).or_else(|| find(rest, END)).ok_or(ExtractionError::Damaged)?;
+    Ok(lexer.take(length))
+}
+
+/// The content of a stream. One that cannot be decoded is empty, and noted as damage.
+pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>> {
+    let limit = STREAM_BYTES_MAX.min(sink.inflated_left);
+    sink.spend(stream.content.len())?;
+    // Only the last filter may decompress, or the work between two filters would not be counted.
+    let decoded = match stream.filters().unwrap_or_default().as_slice() {
+        [] | [_] | [b"ASCII85Decode" | b"ASCIIHexDecode", _] => stream.get_plain_content_with_limit(limit),
+        _ => return Err(ExtractionError::TooLarge),
+    };
+
+    match decoded {
+        Err(lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. })) => Err(ExtractionError::TooLarge),
+        // The library gives nothing, and no error, for invalid Flate data.
+        Ok(bytes) if !bytes.is_empty() || stream.content.len() < 32 => sink.spend(bytes.len()).map(|()| bytes),
+        failed => {
+            sink.note(ExtractionError::Damaged);
+            sink.spend(if failed.is_err() { limit / 2 + 1 } else { 0 }).map(|()| Vec::new())
+        }
+    }
+}

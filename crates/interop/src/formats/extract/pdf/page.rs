@@ -1,0 +1,360 @@
+//! The text that the content streams of a PDF draw (ISO 32000, 9.4). A PDF has no words or lines, only glyphs at positions.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use lopdf::{Dictionary, Object, Stream};
+
+use super::font::{Font, code_of};
+use super::objects::{PdfObjects, decode};
+use super::syntax::{Lexer, Token, is_space};
+use crate::formats::extract::{ExtractionError, Result, TEXT_BYTES_MAX, TextCollector, TextLocation};
+
+/// Maximum depth of nested forms and of the page tree.
+const DEPTH_MAX: usize = 32;
+const SAVED_STATES_MAX: usize = 1_024;
+const OPERANDS_MAX: usize = 64;
+const OPERAND_VALUES_MAX: usize = 20_000;
+/// Budget charged for each stream lookup.
+const VISIT_COST: usize = 64;
+/// This many consecutive unmapped glyphs could hide a label. Bullets and icons occur singly.
+const UNKNOWN_GLYPHS_MAX: usize = 6;
+
+type Matrix = [f32; 6];
+const IDENTITY: Matrix = [1.0, 0.0, 0.0, 1.0, 0.0, 0.0];
+
+#[derive(Clone, Copy, Default)]
+struct DrawnContent {
+    text: bool,
+    image: bool,
+}
+
+impl std::ops::BitOrAssign for DrawnContent {
+    fn bitor_assign(&mut self, other: Self) {
+        *self = Self { text: self.text || other.text, image: self.image || other.image };
+    }
+}
+
+/// The part of the graphics state that places text.
+#[derive(Clone)]
+struct GraphicsState {
+    transform: Matrix,
+    font: Option<Rc<Font>>,
+    size: f32,
+    character_spacing: f32,
+    leading: f32,
+}
+
+/// What is carried from one content stream of a page to the next.
+struct Canvas<'o> {
+    resources: Option<&'o Dictionary>,
+    state: GraphicsState,
+    saved: Vec<GraphicsState>,
+    line: Matrix,
+    cursor: Matrix,
+    depth: usize,
+}
+
+impl<'o> Canvas<'o> {
+    fn new(resources: Option<&'o Dictionary>, depth: usize) -> Self {
+        let state = GraphicsState { transform: IDENTITY, font: None, size: 1.0, character_spacing: 0.0, leading: 0.0 };
+        Self { resources, state, saved: Vec::new(), line: IDENTITY, cursor: IDENTITY, depth }
+    }
+
+    fn move_line(&mut self, x: f32, y: f32) {
+        self.set_line(multiply([1.0, 0.0, 0.0, 1.0, x, y], self.line));
+    }
+
+    fn set_line(&mut self, line: Matrix) {
+        self.line = line;
+        self.cursor = line;
+    }
+
+    fn advance(&mut self, distance: f32) {
+        self.cursor = multiply([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
+    }
+}
+
+struct PdfPageReader<'r> {
+    sink: &'r mut TextCollector,
+    objects: &'r PdfObjects,
+    /// Each font and stream is read once, however often it is used.
+    fonts: HashMap<*const Dictionary, Rc<Font>>,
+    streams: HashMap<*const Stream, DrawnContent>,
+    /// The text of the current page.
+    text: String,
+    /// Where the last glyph ended.
+    end: (f32, f32),
+    unknown_glyphs: usize,
+}
+
+/// Collects the text of all content streams, beginning with the pages of the latest revision in their order.
+pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
+    let mut reader = PdfPageReader::new(sink, objects);
+    let mut has_text = false;
+    let mut resources = None;
+    let current = objects.current_pages();
+    let first_piece = reader.sink.found.pieces.len();
+
+    // Visiting a page twice adds no text, because each stream is read once.
+    let all = objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"));
+    for (position, page) in current.iter().copied().chain(all).enumerate() {
+        // A page inherits its resources from the nearest ancestor that has any.
+        let ancestors = std::iter::successors(Some(page), |node| objects.dictionary(node, b"Parent"));
+        resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.dictionary(node, b"Resources"));
+        let drawn = reader.page(objects.items(page, b"Contents"), resources)?;
+
+        has_text |= drawn.text;
+        if position < current.len() {
+            reader.sink.mark_body(first_piece);
+        }
+
+        // A page with only images may be a scan, whose text cannot be read.
+        if drawn.image && !drawn.text {
+            reader.sink.note(ExtractionError::Image);
+        }
+    }
+
+    if !has_text {
+        reader.sink.note(ExtractionError::Image);
+    }
+
+    // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
+    for object in objects.iter() {
+        reader.read_loose_stream(object, resources)?;
+    }
+    Ok(())
+}
+
+impl<'r> PdfPageReader<'r> {
+    fn new(sink: &'r mut TextCollector, objects: &'r PdfObjects) -> Self {
+        Self {
+            sink,
+            objects,
+            fonts: HashMap::new(),
+            streams: HashMap::new(),
+            text: String::new(),
+            end: (0.0, 0.0),
+            unknown_glyphs: 0,
+        }
+    }
+
+    /// Reads an object as if it were a page, if it is a form or a stream that could be page content.
+    fn read_loose_stream(&mut self, object: &'r Object, resources: Option<&'r Dictionary>) -> Result<()> {
+        let Object::Stream(Stream { dict, .. }) = object else { return Ok(()) };
+        let contents = std::slice::from_ref(object);
+
+        if dict.has(b"BBox") {
+            self.page(contents, self.objects.dictionary(dict, b"Resources").or(resources))?;
+        } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
+            // The stream may not be page content (a colour table, say), so only size errors count.
+            let unread_before = self.sink.found.unread;
+            match self.page(contents, resources) {
+                Err(ExtractionError::TooLarge) if self.sink.inflated_left == 0 => {
+                    return Err(ExtractionError::TooLarge);
+                }
+                Err(ExtractionError::TooLarge) => self.sink.note(ExtractionError::TooLarge),
+                _ => self.sink.found.unread = unread_before,
+            }
+        }
+        Ok(())
+    }
+
+    fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
+        let objects = self.objects;
+        let mut canvas = Canvas::new(resources, 0);
+        let mut drawn = DrawnContent::default();
+        let outcome = contents.iter().try_for_each(|content| {
+            self.sink.spend(VISIT_COST)?;
+            let Object::Stream(stream) = objects.resolve(content) else { return Err(ExtractionError::Damaged) };
+            drawn |= self.stream(stream, &mut canvas)?;
+            Ok(())
+        });
+        self.sink.push(TextLocation::Body, std::mem::take(&mut self.text).trim_start())?;
+        match outcome {
+            Err(ExtractionError::Damaged) => self.sink.note(ExtractionError::Damaged),
+            outcome => outcome?,
+        }
+        Ok(drawn)
+    }
+
+    /// Runs the operators of a content stream, unless it was read before. Returns whether it draws text or images.
+    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
+        let key = std::ptr::from_ref(stream);
+        if let Some(drawn) = self.streams.get(&key) {
+            return Ok(*drawn);
+        }
+
+        // Mark the stream as read first, so that a form that draws itself does not recurse.
+        let mut drawn = DrawnContent::default();
+        self.streams.insert(key, drawn);
+
+        // Operands come before their operator.
+        let content = decode(self.sink, stream)?;
+        let mut lexer = Lexer { rest: &content, values_left: OPERAND_VALUES_MAX };
+        let mut operands = Vec::new();
+        while let Some(token) = lexer.token()? {
+            match token {
+                Token::Value(value) if operands.len() < OPERANDS_MAX => operands.push(value),
+                Token::Value(_) | Token::Comment(_) => {}
+                Token::Keyword(operator) => {
+                    if operator == b"ID" {
+                        skip_inline_image(&mut lexer);
+                        drawn.image = true;
+                    }
+
+                    drawn |= self.operate(operator, &operands, canvas)?;
+                    operands.clear();
+                    lexer.values_left = OPERAND_VALUES_MAX;
+                }
+            }
+        }
+
+        self.streams.insert(key, drawn);
+        Ok(drawn)
+    }
+
+    /// Applies one operator of a content stream. Operators that neither place text nor draw an object are ignored.
+    fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
+        let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
+        let objects = self.objects;
+        let resources = canvas.resources;
+        let find_resource =
+            |kind: &[u8]| objects.get(objects.dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
+
+        match operator {
+            // Save, restore or transform the graphics state.
+            b"q" if canvas.saved.len() < SAVED_STATES_MAX => canvas.saved.push(canvas.state.clone()),
+            b"Q" => {
+                if let Some(state) = canvas.saved.pop() {
+                    canvas.state = state;
+                }
+            }
+            b"cm" => canvas.state.transform = multiply(std::array::from_fn(number), canvas.state.transform),
+
+            // Set the position, spacing and font of the text that follows.
+            b"BT" => canvas.set_line(IDENTITY),
+            b"Tm" => canvas.set_line(std::array::from_fn(number)),
+            b"Tc" => canvas.state.character_spacing = number(0),
+            b"TL" => canvas.state.leading = number(0),
+            b"Td" => canvas.move_line(number(0), number(1)),
+            b"TD" => {
+                canvas.state.leading = -number(1);
+                canvas.move_line(number(0), number(1));
+            }
+            b"Tf" => {
+                canvas.state.font = match find_resource(b"Font") {
+                    Some(Object::Dictionary(font)) => Some(self.font(font)?),
+                    _ => None,
+                };
+                canvas.state.size = number(1);
+            }
+
+            // Draw text on this line, text on the next line, or a form or image.
+            b"Tj" | b"TJ" => return self.show(text_items(operands), canvas),
+            b"T*" | b"'" | b"\"" => {
+                canvas.move_line(0.0, -canvas.state.leading);
+                return self.show(text_items(operands), canvas);
+            }
+            b"Do" => return self.draw_external_object(find_resource(b"XObject"), canvas),
+            _ => {}
+        }
+        Ok(DrawnContent::default())
+    }
+
+    /// Reads the text of a form. Any other external object counts as an image.
+    fn draw_external_object(&mut self, object: Option<&'r Object>, canvas: &Canvas<'r>) -> Result<DrawnContent> {
+        match object {
+            Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => Err(ExtractionError::TooLarge),
+            Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
+                let resources = self.objects.dictionary(&form.dict, b"Resources").or(canvas.resources);
+                let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
+                self.stream(form, &mut inner)
+            }
+            _ => Ok(DrawnContent { text: false, image: true }),
+        }
+    }
+
+    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>> {
+        let key = std::ptr::from_ref(members);
+        if let Some(font) = self.fonts.get(&key) {
+            return Ok(font.clone());
+        }
+        let font = Rc::new(Font::read(self.sink, self.objects, members)?);
+        self.fonts.insert(key, font.clone());
+        Ok(font)
+    }
+
+    /// Draws a text array, which alternates strings with numbers that move the cursor back.
+    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
+        let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
+        let before = self.text.len();
+
+        for item in items {
+            let Object::String(codes, _) = item else {
+                // The distance is in thousandths of the font size.
+                canvas.advance(-item.as_float().unwrap_or(0.0) / 1000.0 * size);
+                continue;
+            };
+            let Some(font) = &font else {
+                self.sink.note(ExtractionError::Font);
+                break;
+            };
+
+            // A PDF need not contain spaces or line breaks, so infer them from the gap to the previous glyph.
+            self.text.extend(separator(self.end, multiply(canvas.cursor, transform), size));
+            for code in codes.chunks(font.code_bytes).map(code_of) {
+                // A run of glyphs without text could hide a label.
+                let is_mapped = font.write(code, &mut self.text);
+                self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
+                if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
+                    self.sink.note(ExtractionError::Font);
+                }
+                if self.text.len() > TEXT_BYTES_MAX {
+                    return Err(ExtractionError::TooLarge);
+                }
+                canvas.advance(font.width(code) * size + character_spacing);
+            }
+
+            let [.., x, y] = multiply(canvas.cursor, transform);
+            self.end = (x, y);
+        }
+
+        let added_text = self.text.get(before..).unwrap_or_default();
+        Ok(DrawnContent { text: !added_text.trim().is_empty(), image: false })
+    }
+}
+
+/// Skips the binary data of an inline image, which ends at the keyword `EI`.
+fn skip_inline_image(lexer: &mut Lexer<'_>) {
+    let is_end = |bytes: &[u8]| matches!(bytes, [a, b'E', b'I', b] if is_space(*a) && is_space(*b));
+    lexer.take(lexer.rest.windows(4).position(is_end).unwrap_or(usize::MAX));
+}
+
+/// What a text operator draws: the items of its last operand, or that operand itself.
+fn text_items(operands: &[Object]) -> &[Object] {
+    match operands.last() {
+        Some(Object::Array(items)) => items,
+        Some(item) => std::slice::from_ref(item),
+        None => &[],
+    }
+}
+
+/// Infers a space, tab or line break from the distance between two glyphs, relative to the font size.
+fn separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Option<char> {
+    let dx = x - end.0;
+    let dy = y - end.1;
+    let unit = (a * a + b * b) * size;
+    let along = (dx * a + dy * b) / unit;
+    let across = (dy * a - dx * b) / unit;
+    match along {
+        _ if !across.is_finite() || across.abs() > 0.5 => Some('\n'),
+        -1.0..0.15 => None,
+        0.15..1.5 => Some(' '),
+        _ => Some('\t'),
+    }
+}
+
+fn multiply([a, b, c, d, e, f]: Matrix, [g, h, i, j, k, l]: Matrix) -> Matrix {
+    [a * g + b * i, a * h + b * j, c * g + d * i, c * h + d * j, e * g + f * i + k, e * h + f * j + l]
+}

@@ -1,0 +1,184 @@
+//! The syntax that PDF files, content streams and character maps share (ISO 32000, 7.2 and 7.3).
+
+use lopdf::Object;
+
+use crate::formats::extract::{ExtractionError, Result};
+
+/// Maximum nesting of arrays and dictionaries.
+const DEPTH_MAX: usize = 32;
+
+pub(super) enum Token<'b> {
+    Value(Object),
+    /// An operator, or a closing bracket.
+    Keyword(&'b [u8]),
+    Comment(&'b [u8]),
+}
+
+pub(super) struct Lexer<'b> {
+    pub(super) rest: &'b [u8],
+    /// How many more values arrays and dictionaries may hold.
+    pub(super) values_left: usize,
+}
+
+impl<'b> Lexer<'b> {
+    pub(super) fn token(&mut self) -> Result<Option<Token<'b>>> {
+        self.token_at(0)
+    }
+
+    pub(super) fn count_value(&mut self) -> Result<()> {
+        self.values_left = self.values_left.checked_sub(1).ok_or(ExtractionError::TooLarge)?;
+        Ok(())
+    }
+
+    pub(super) fn take(&mut self, length: usize) -> &'b [u8] {
+        let (taken, rest) = self.rest.split_at(length.min(self.rest.len()));
+        self.rest = rest;
+        taken
+    }
+
+    fn take_while(&mut self, is_part: impl Fn(u8) -> bool) -> &'b [u8] {
+        self.take(self.rest.iter().take_while(|byte| is_part(**byte)).count())
+    }
+
+    /// Reads the next token, inside `depth` arrays and dictionaries. A whole array or dictionary is one token.
+    fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>> {
+        self.take_while(is_space);
+        let word = self.take_while(is_regular);
+        if !word.is_empty() {
+            return Ok(Some(number(word).map_or(Token::Keyword(word), Token::Value)));
+        }
+
+        // Anything but a number or a keyword begins with a delimiter, which gives its type.
+        let length = if self.rest.starts_with(b"<<") || self.rest.starts_with(b">>") { 2 } else { 1 };
+        let value = match self.take(length) {
+            b"" => return Ok(None),
+            b"%" => return Ok(Some(Token::Comment(self.take_while(|byte| !b"\r\n".contains(&byte))))),
+            b"/" => Object::Name(name(self.take_while(is_regular))),
+            b"(" => Object::string_literal(self.literal()?),
+            b"<" => {
+                let digits = self.take_while(|byte| byte != b'>');
+                self.take(1);
+                Object::string_literal(hexadecimal(digits))
+            }
+            b"[" => Object::Array(self.items(b"]", depth)?),
+            b"<<" => Object::Dictionary(self.read_dictionary(depth)?),
+            other => return Ok(Some(Token::Keyword(other))),
+        };
+        Ok(Some(Token::Value(value)))
+    }
+
+    fn read_dictionary(&mut self, depth: usize) -> Result<lopdf::Dictionary> {
+        let mut items = self.items(b">>", depth)?.into_iter();
+        let mut members = lopdf::Dictionary::new();
+        while let Some(key) = items.next() {
+            if let (Object::Name(key), Some(value)) = (key, items.next()) {
+                members.set(key, value);
+            }
+        }
+        Ok(members)
+    }
+
+    /// Reads the values of an array or dictionary, up to the closing bracket `end`.
+    fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>> {
+        if depth == DEPTH_MAX {
+            return Err(ExtractionError::TooLarge);
+        }
+
+        let mut items = Vec::new();
+        loop {
+            let item = match self.token_at(depth + 1)?.ok_or(ExtractionError::Damaged)? {
+                Token::Keyword(word) if word == end => break,
+                Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
+                Token::Keyword(b"R") => {
+                    // A reference is `number generation R`, and its two numbers were already read as items.
+                    let _generation = items.pop();
+                    let number = items.pop().as_ref().and_then(integer).ok_or(ExtractionError::Damaged)?;
+                    items.push(Object::Reference((number, 0)));
+                    continue;
+                }
+                // Booleans are irrelevant to text extraction.
+                Token::Keyword(_) => Object::Null,
+                Token::Comment(_) => continue,
+                Token::Value(value) => value,
+            };
+
+            self.count_value()?;
+            items.push(item);
+        }
+
+        items.shrink_to_fit();
+        Ok(items)
+    }
+
+    /// A string after its opening parenthesis.
+    fn literal(&mut self) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let mut open = 0usize;
+        loop {
+            let byte = *self.take(1).first().ok_or(ExtractionError::Damaged)?;
+            match byte {
+                b')' if open == 0 => return Ok(bytes),
+                b')' => open -= 1,
+                b'(' => open += 1,
+                b'\\' => {
+                    bytes.extend(self.escape());
+                    continue;
+                }
+                _ => {}
+            }
+            bytes.push(byte);
+        }
+    }
+
+    fn escape(&mut self) -> Option<u8> {
+        let digits = self.rest.iter().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
+        if digits > 0 {
+            return Some(self.take(digits).iter().fold(0u8, |value, digit| (value << 3) | (digit - b'0')));
+        }
+        match self.take(if self.rest.starts_with(b"\r\n") { 2 } else { 1 }).first()? {
+            b'\r' | b'\n' => None,
+            b'n' => Some(b'\n'),
+            b'r' => Some(b'\r'),
+            b't' => Some(b'\t'),
+            b'b' => Some(8),
+            b'f' => Some(12),
+            other => Some(*other),
+        }
+    }
+}
+
+pub(super) fn is_space(byte: u8) -> bool {
+    byte == 0 || byte.is_ascii_whitespace()
+}
+
+fn is_regular(byte: u8) -> bool {
+    !is_space(byte) && !matches!(byte, b'(' | b')' | b'<' | b'>' | b'[' | b']' | b'{' | b'}' | b'/' | b'%')
+}
+
+pub(super) fn integer<T: TryFrom<i64>>(object: &Object) -> Option<T> {
+    object.as_i64().ok()?.try_into().ok()
+}
+
+fn number(word: &[u8]) -> Option<Object> {
+    if !matches!(word, [b'0'..=b'9' | b'+' | b'-' | b'.', ..]) {
+        return None;
+    }
+
+    let text = std::str::from_utf8(word).ok()?;
+    text.parse().map(Object::Integer).ok().or_else(|| text.parse().map(Object::Real).ok())
+}
+
+fn hexadecimal(digits: &[u8]) -> Vec<u8> {
+    let mut values = digits.iter().filter_map(|digit| char::from(*digit).to_digit(16));
+    std::iter::from_fn(|| Some((values.next()? * 16 + values.next().unwrap_or(0)) as u8)).collect()
+}
+
+/// `Traffic#20Light` is `Traffic Light`.
+fn name(written: &[u8]) -> Vec<u8> {
+    let mut pieces = written.split(|byte| *byte == b'#');
+    let mut name = pieces.next().unwrap_or_default().to_vec();
+    for (digits, rest) in pieces.filter_map(|piece| piece.split_at_checked(2)) {
+        name.extend(hexadecimal(digits).iter().chain(rest));
+    }
+    name
+}

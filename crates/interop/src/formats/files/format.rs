@@ -1,0 +1,250 @@
+//! The [`Format`] of wrapped files, and the meaning of its fields.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
+use cresset_protocol::object::view::VerifiedView;
+use serde::Deserialize;
+
+use super::document::{FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derived_uuid, digest, invalid};
+use super::marked::{self, MarkedFile};
+use super::part::PartKind;
+use super::{dependencies, repair, sigma, units, yara};
+use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::formats::intake::{
+    Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
+};
+use crate::values::fields;
+
+/// The format of Sigma files, of YARA files or of any file.
+#[derive(Clone, Copy, Debug)]
+pub struct FileFormat(pub FileKind);
+
+impl Schema for FileFormat {
+    fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
+        let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
+        let Some(PathStep::Key(key)) = path.last() else { return FieldRoles::NONE };
+        // A file names its author and cannot be redacted, so a policy that removes free text or authors withholds the whole text.
+        let content = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION;
+        match key.as_str() {
+            KIND_KEY | "needs" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC,
+            "title" => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
+            "tag" => FieldRoles::LABEL | FieldRoles::VOCABULARY,
+            "name" => content | FieldRoles::NAME | FieldRoles::DESCRIPTION,
+            "mentions" => content | FieldRoles::PROSE,
+            // For rules, only `mentions` counts as prose, because unrelated rules share references and licence texts.
+            "text" => {
+                content | FieldRoles::BODY | FieldRoles::DESCRIPTION | FieldRoles::PROSE.when(unit.type_name == "file")
+            }
+            // Base64 would cause false detector matches, such as telephone numbers.
+            "base64" => content | FieldRoles::ATTACHMENT | FieldRoles::PUBLIC,
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+impl Format for FileFormat {
+    fn media_type(&self) -> &'static str {
+        self.0.media_type()
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        self
+    }
+
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
+        if sample.json().is_some() {
+            return sample.text_of(KIND_KEY).is_some_and(|kind| kind == self.0.name());
+        }
+        let text = || String::from_utf8_lossy(sample.text);
+        match self.0 {
+            FileKind::Sigma => sigma::is_sigma(&text()),
+            FileKind::Yara => yara::is_yara(repair::without_fence(&text())),
+            FileKind::File => false,
+        }
+    }
+
+    fn takes_sequence(&self) -> bool {
+        true
+    }
+
+    fn wrap(&self, file: Vec<u8>, title: &str) -> Result<(Vec<u8>, bool), IntakeError> {
+        if self.0 != FileKind::File && file.trim_ascii_start().starts_with(b"{") {
+            return Ok((file, false));
+        }
+        let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
+        let file = if is_rules { repair::rule_text(self.0, file).into_bytes() } else { file };
+        Ok((WrappedFile::of(self.0, title, file)?.line(), true))
+    }
+
+    fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
+        Some(WrappedFile::deserialize(document).ok()?.file().unwrap_or_default().into_owned())
+    }
+
+    fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
+        let mut normalised = NormalisedDocument { document: Vec::new(), lacks_timestamp: false };
+        for document in WrappedFile::each(self.0, &text) {
+            let (mut document, _) = document?;
+            let identity = identity(&document)?;
+            document.uuid.get_or_insert_with(|| derived_uuid(&[hub.secret, &identity]).hyphenated());
+            normalised.lacks_timestamp |= document.version.is_none();
+            document.write(&mut normalised.document);
+        }
+        if normalised.document.is_empty() { Err(invalid("it is empty")) } else { Ok(normalised) }
+    }
+
+    fn summarise(&self, native: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
+        let summary = |(document, line): (WrappedFile, &[u8])| {
+            Ok(IntakeSummary {
+                uuid: uuid_of(&document),
+                timestamp: document.version,
+                digest: Some(digest(&[line])),
+                label: stated_label(&MarkedFile::of(&document)?),
+                distribution: None,
+            })
+        };
+        WrappedFile::each(self.0, native).map(|document| summary(document?)).collect()
+    }
+
+    fn amend(&self, native: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+        let mut amended = Vec::new();
+        for (document, amendment) in WrappedFile::each(self.0, &native).zip(amendments) {
+            let (mut document, _) = document?;
+            document.tlp = amendment.label.map(|tlp| tlp.label().to_owned()).or(document.tlp);
+            document.version = amendment.timestamp.or(document.version);
+            document.write(&mut amended);
+        }
+        Ok(amended)
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
+        let parse = |(document, line): (WrappedFile, &[u8])| {
+            let marked = MarkedFile::of(&document).map_err(|_| self.not_normalised())?;
+            let uuid = uuid_of(&document).ok_or(ParseError::NoUuid("file"))?;
+            let object = CtiObject {
+                uuid,
+                version: ObjectVersion(document.version.unwrap_or(0)),
+                media_type: self.media_type().to_owned(),
+                kind: ObjectKind::Intelligence,
+                source: None,
+                marking: marked.marking(&marked.container)?,
+                units: units::of(&document, &marked, uuid)?,
+                native_digest: NATIVE.digest(&[line]),
+            };
+            Ok(ParsedObject { object, warnings: marked.warnings })
+        };
+        WrappedFile::each(self.0, native).map(|document| parse(document.map_err(|_| self.not_normalised())?)).collect()
+    }
+
+    fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
+        dependencies::restrict(&mut object.units)
+    }
+
+    fn speaks_for_document(&self, unit: &Unit) -> bool {
+        let mut texts = fields::texts(self, unit, FieldRoles::BODY);
+        ["header", "file"].contains(&unit.type_name.as_str())
+            || texts.any(|text| marked::has_unclear_comment(self.0, &text))
+    }
+
+    fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
+        let lines = WrappedFile::each(self.0, native).map(|document| document.map_err(|_| self.not_normalised()));
+        lines.map(|document| document.map(|(_, line)| (NATIVE.digest(&[line]), line))).collect()
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        let (mut document, _) = units::rebuild(self.0, view.units())?;
+        document.uuid = Some(view.share().uuid.hyphenated());
+        document.version = Some(view.share().version.0);
+        Ok(document.line())
+    }
+
+    fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
+        let left_out = units::rebuild(self.0, view.units()).map_or(0, |(_, left_out)| left_out);
+        if left_out == 0 {
+            return Vec::new();
+        }
+        vec![Loss { what: format!("{left_out} rules that need a withheld rule") }]
+    }
+
+    /// Applies a reviewer's correction to the wrapper as a new version. The file itself stays unchanged.
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
+        let (mut document, _) =
+            WrappedFile::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectionError::Unsupported)?;
+
+        let at_the_source = match correction {
+            Correction::Label(tlp) => {
+                apply_reviewed_label(&mut document, *tlp)?;
+                format!("publish it with `--label {tlp}`")
+            }
+            Correction::Role { elements, role } => {
+                let tag = role.tag().ok_or(CorrectionError::NoRole)?;
+                document.answers.extend(elements.iter().map(|element| (element.hyphenated(), tag.to_owned())));
+                format!("write `{tag}` in a comment of each such rule or file")
+            }
+        };
+
+        document.version = Some(document.version.ok_or(CorrectionError::NoVersion)?.saturating_add(1));
+        Ok(CorrectedDocument { native: document.line(), at_the_source })
+    }
+}
+
+impl FileFormat {
+    /// A generic error is enough here, because intake has already reported any details.
+    const fn not_normalised(self) -> ParseError {
+        ParseError::NotThisFormat { format: self.0.name(), reason: "it is not a wrapped file that passed intake" }
+    }
+}
+
+/// Gives a file the label that a reviewer chose. A label that the file already has is never lowered.
+fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), CorrectionError> {
+    let marked = MarkedFile::of(document).map_err(|_| CorrectionError::Unsupported)?;
+    match stated_label(&marked) {
+        StatedLabel::Unreadable => return Err(CorrectionError::Unsupported),
+        _ if marked.has_question => document.reviewed = true,
+        StatedLabel::Absent => {}
+        StatedLabel::InText(stated) if tlp >= stated => {}
+        StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectionError::Labelled),
+    }
+
+    let strictest = marked.container.tlp.unwrap_or(tlp).max(tlp);
+    document.tlp = Some(strictest.label().to_owned());
+    Ok(())
+}
+
+/// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.
+fn identity(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
+    let parts = marked::parts(document)?;
+    let content = match (document.kind, &document.text, &document.base64) {
+        (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
+        _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
+    };
+    let [title, content] = [document.title.as_ref(), content].map(|text| text.map_or(&[][..], |text| text.as_bytes()));
+    Ok(digest(&[document.kind.name().as_bytes(), title, content]))
+}
+
+fn uuid_of(document: &WrappedFile) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(document.uuid.as_deref()?).ok()
+}
+
+fn stated_label(marked: &MarkedFile) -> StatedLabel {
+    let stated = &marked.container;
+    match (stated.held, stated.tlp, stated.floor) {
+        (Some(_), ..) => StatedLabel::Unreadable,
+        (None, Some(tlp), floor) => StatedLabel::Tag(floor.map_or(tlp, |floor| floor.max(tlp))),
+        (None, None, Some(floor)) if floor > Tlp::Clear => StatedLabel::InText(floor),
+        (None, None, _) => StatedLabel::Absent,
+    }
+}

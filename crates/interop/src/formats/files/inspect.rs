@@ -1,0 +1,117 @@
+//! Searches a file that is shared unchanged for text that restricts sharing, such as `TLP:RED` or "confidential".
+
+use cresset_protocol::object::marking::Tlp;
+
+use crate::formats::extract::{self, ExtractionError, TextLocation};
+use crate::formats::signs::{self, RestrictionSigns};
+
+const DELIMITERS: [char; 4] = ['\t', '|', ';', ','];
+const COLUMNS_MAX: usize = 256;
+const HEADING_BYTES_MAX: usize = 60;
+
+/// Returns the signs of restriction in a file, and why any part was unreadable. Ambiguous signs in running text are omitted, since
+/// the hub scans every unit's text anyway. Those that only the file's structure or encoding reveals are kept.
+pub(super) fn inspect(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<ExtractionError>) {
+    let extracted = extract::read(file);
+
+    let mut found = RestrictionSigns::default();
+    for (position, piece) in extracted.pieces.iter().enumerate() {
+        let in_piece = match &piece.place {
+            // Microsoft Purview's sensitivity label.
+            TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
+                signs::in_field("classification", &piece.text)
+            }
+            TextLocation::Property(name) => clear(signs::in_field(name, &piece.text)),
+            TextLocation::Margin => {
+                let lines = piece.text.lines().map(signs::in_cell).map(clear);
+                lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
+            }
+
+            // Later pieces of a text file are its decoded forms, which the hub's own scan does not see.
+            TextLocation::Body if is_text && position > 0 => signs::in_text(&piece.text).and(in_tables(&piece.text)),
+            TextLocation::Body | TextLocation::Comment => {
+                clear(signs::in_text(&piece.text)).and(in_tables(&piece.text))
+            }
+        };
+        found = found.and(in_piece);
+    }
+
+    // A victim column always needs human review, whatever the label.
+    if found.victim {
+        found.suspected = found.suspected.max(Some(Tlp::Red));
+    }
+    (found, extracted.unread)
+}
+
+fn clear(signs: RestrictionSigns) -> RestrictionSigns {
+    RestrictionSigns { suspected: None, victim: false, ..signs }
+}
+
+/// Finds restriction hints in table cells, using the column heading or the preceding cell as the field name.
+fn in_tables(text: &str) -> RestrictionSigns {
+    let mut found = RestrictionSigns::default();
+    let mut table: Option<TableHeader<'_>> = None;
+
+    for line in text.lines().filter(|line| line.contains(char::is_alphanumeric)) {
+        // Read the line as a row of the current table, unless that has ended.
+        table.take_if(|header| !header.matches_row(line));
+        if let Some(header) = &table {
+            for (heading, cell) in header.pair_with_cells(split_cells(line, header.delimiter)) {
+                found = found.and(signs::in_field(heading, cell));
+            }
+        }
+
+        // Also read it as names with their values beside them, as in `TLP | RED`.
+        let Some(candidate) = TableHeader::parse(line) else { continue };
+        let mut beside = RestrictionSigns::default();
+        for (name, value) in candidate.pair_with_cells(split_cells(line, candidate.delimiter).skip(1)) {
+            beside = beside.and(clear(signs::in_field(name, value)));
+        }
+        found = found.and(beside);
+
+        // Names without such values may head a new table.
+        if table.is_none() && beside.is_empty() && candidate.can_begin_table(line) {
+            table = Some(candidate);
+        }
+    }
+    found
+}
+
+/// A line read as the header of a table.
+struct TableHeader<'t> {
+    delimiter: char,
+    /// A heading is `None` unless it affects handling, as `TLP` does.
+    headings: Vec<Option<&'t str>>,
+}
+
+impl<'t> TableHeader<'t> {
+    fn parse(line: &'t str) -> Option<Self> {
+        let delimiter = DELIMITERS.into_iter().find(|delimiter| line.contains(*delimiter))?;
+        let headings = split_cells(line, delimiter).map(|cell| is_handling_heading(cell).then_some(cell)).collect();
+        Some(Self { delimiter, headings })
+    }
+
+    fn can_begin_table(&self, line: &str) -> bool {
+        let has_sentence =
+            split_cells(line, self.delimiter).any(|cell| cell.len() > HEADING_BYTES_MAX || cell.ends_with('.'));
+        !has_sentence && self.headings.iter().any(Option::is_some)
+    }
+
+    fn matches_row(&self, line: &str) -> bool {
+        let count = split_cells(line, self.delimiter).count();
+        // Only spreadsheets leave out the last cells of a row.
+        if self.delimiter == '\t' { count != 1 } else { count >= self.headings.len() }
+    }
+
+    fn pair_with_cells(&self, cells: impl Iterator<Item = &'t str>) -> impl Iterator<Item = (&'t str, &'t str)> {
+        self.headings.iter().zip(cells).filter_map(|(heading, cell)| Some(((*heading)?, cell)))
+    }
+}
+
+fn is_handling_heading(cell: &str) -> bool {
+    cell.len() <= HEADING_BYTES_MAX && cell.starts_with(char::is_alphabetic) && signs::field_kind(cell).is_some()
+}
+
+fn split_cells(line: &str, delimiter: char) -> impl Iterator<Item = &str> {
+    line.split(delimiter).take(COLUMNS_MAX).map(|cell| cell.trim_matches([' ', '"']))
+}

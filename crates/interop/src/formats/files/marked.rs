@@ -1,0 +1,222 @@
+//! What a wrapped file and each of its parts state about handling.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use cresset_protocol::object::marking::{HeldReason, Marking, MarkingError, Pap, Tlp};
+
+use super::document::{FileKind, WrappedFile};
+use super::inspect::inspect;
+use super::part::{FilePart, PartKind, UnmetRequirement, require_valid_rule, users};
+use super::{sigma, yara};
+use crate::formats::format::Warning;
+use crate::formats::intake::IntakeError;
+use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::labelling::{Label, LabelCollector, StatedHandling, printable};
+
+/// Maximum number of invalid rules reported individually per file.
+const FAULTS_LISTED_MAX: usize = 20;
+
+/// A file split into parts, with the handling labels of each.
+pub(super) struct MarkedFile {
+    pub(super) parts: Vec<FilePart>,
+    pub(super) container: StatedHandling,
+    /// The labels of each part.
+    pub(super) stated: Vec<StatedHandling>,
+    /// Whether a signed file needs review, because it is unreadable or has an ambiguous restriction hint.
+    pub(super) has_question: bool,
+    pub(super) warnings: Vec<Warning>,
+}
+
+/// Lints a file and splits it into parts.
+pub(super) fn parts(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError> {
+    let text = document.text.as_deref().unwrap_or_default();
+    let parts: Vec<FilePart> = match document.kind {
+        FileKind::Sigma => sigma::items(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::Yara => yara::items(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::File => vec![FilePart { range: 0..text.len(), body: 0..text.len(), ..FilePart::default() }],
+    };
+    require_valid_rule(text, &parts)?;
+    Ok(parts)
+}
+
+impl MarkedFile {
+    /// Lints a file and reads its labels.
+    pub(super) fn of(document: &WrappedFile) -> Result<Self, IntakeError> {
+        let floor = document.title.as_deref().and_then(|title| signs::in_text(title).tlp);
+        let parts = parts(document)?;
+        let container = StatedHandling { floor, ..StatedHandling::default() };
+        let mut marked = Self { parts, container, stated: Vec::new(), has_question: false, warnings: Vec::new() };
+
+        if let Some(label) = &document.tlp {
+            let mut reading = LabelCollector::new("file", &mut marked.warnings);
+            reading.label(signs::colour(label).map_or(Label::Held(HeldReason::UnknownLabel), Label::Tlp), label);
+            marked.container = marked.container.and(&reading.finish());
+        }
+        match (&document.text, document.kind) {
+            (Some(text), FileKind::Sigma | FileKind::Yara) => marked.read_rules(text),
+            _ => marked.read_signed_file(document),
+        }
+
+        marked.restrict_by_needs();
+        marked.mark_container();
+        Ok(marked)
+    }
+
+    /// Combines a part's labels with the file's into a marking.
+    pub(super) fn marking(&self, stated: &StatedHandling) -> Result<Marking, MarkingError> {
+        let held = self.has_question.then_some(HeldReason::UnknownLabel);
+        stated.and(&self.container).and(&StatedHandling { held, ..StatedHandling::default() }).marking()
+    }
+
+    fn read_signed_file(&mut self, document: &WrappedFile) {
+        let (found, unread) = inspect(&document.file().unwrap_or_default(), document.text.is_some());
+        self.stated.push(read("file", &mut self.warnings, restricting(found)));
+
+        let is_accepted = document.not_inspected || document.reviewed;
+        let is_unclear = !document.reviewed && found.holds(level(&self.container));
+        self.warnings.extend(unread.map(|reason| Warning::NotInspected { reason, is_accepted }));
+        if is_unclear {
+            self.warnings.push(Warning::UnclearSignInFile);
+        }
+        self.has_question = is_unclear || (unread.is_some() && !is_accepted);
+    }
+
+    /// Works out the handling of each part of a rule file, from its own fields and from the comments around it.
+    fn read_rules(&mut self, text: &str) {
+        let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
+        // A restriction in a comment applies to all later rules, or to all rules if it ends the file. Labelled rules are exempt.
+        let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
+        let mut inherited = read("file", &mut self.warnings, restricting(footer));
+
+        for part in &self.parts {
+            let is_header = part.kind == PartKind::Header;
+            let code_start = if is_header { part.range.end } else { part.body.start };
+            let above = signs_in(part.range.start..code_start);
+            let place = if is_header { "file".to_owned() } else { format!("rule `{}`", printable(&part.name)) };
+
+            // Text inside a rule can restrict it, but cannot give it a label.
+            let found = part.signs.and(above).and(restricting(signs_in(code_start..part.range.end)));
+            let mut handling = read(&place, &mut self.warnings, found);
+            if let Some(label) = part.unreadable_label.clone() {
+                handling = handling.and(&StatedHandling::held());
+                self.warnings.push(Warning::HeldLabel { label, place });
+            }
+
+            // Comments above an import are about the file.
+            if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
+                self.container = self.container.and(&handling);
+            }
+
+            inherited = inherited.and(&read("file", &mut Vec::new(), restricting(above)));
+            if part.signs.label.is_none() {
+                handling = handling.and(&inherited);
+            }
+            if part.fault.is_some() {
+                handling = handling.own_organisation_only();
+            }
+            self.stated.push(handling);
+        }
+
+        self.warn_of_invalid_rules(text);
+        self.warn_of_omitted_rules(text);
+    }
+
+    /// Adds warnings for invalid rules, which are not shared.
+    fn warn_of_invalid_rules(&mut self, text: &str) {
+        let mut faults = self.parts.iter().filter_map(|part| Some((printable(&part.name), part.fault.as_ref()?)));
+        for (rule, fault) in faults.by_ref().take(FAULTS_LISTED_MAX) {
+            self.warnings.push(Warning::InvalidRule { rule, fault: fault.in_file(text) });
+        }
+
+        let unlisted = faults.count();
+        if unlisted > 0 {
+            self.warnings.push(Warning::MoreInvalidRules(unlisted));
+        }
+    }
+
+    /// Adds warnings for valid rules that rule sets omit.
+    fn warn_of_omitted_rules(&mut self, text: &str) {
+        let mut unloadable = 0;
+        for part in self.parts.iter().filter(|part| part.kind == PartKind::Content && part.fault.is_none()) {
+            let Some(external) = &part.external else { continue };
+            let rule = printable(&part.name);
+            unloadable += usize::from(matches!(external, UnmetRequirement::Unloadable(_)));
+            self.warnings.push(match external {
+                UnmetRequirement::Name(name) => Warning::ExternalVariable { rule, name: printable(name) },
+                UnmetRequirement::Aggregation => Warning::SigmaAggregation { rule },
+                UnmetRequirement::Rules => Warning::FilterOfOtherFiles { rule },
+                UnmetRequirement::Unloadable(_) if unloadable > FAULTS_LISTED_MAX => continue,
+                UnmetRequirement::Unloadable(fault) => Warning::UnloadableRule { rule, fault: fault.in_file(text) },
+            });
+        }
+
+        if unloadable > FAULTS_LISTED_MAX {
+            self.warnings.push(Warning::MoreUnloadableRules(unloadable - FAULTS_LISTED_MAX));
+        }
+    }
+
+    /// Makes each rule at least as restricted as its transitive dependencies.
+    fn restrict_by_needs(&mut self) {
+        let users = users(self.parts.iter());
+        let mut changed: BTreeSet<usize> = (0..self.parts.len()).collect();
+        while let Some(position) = changed.pop_first() {
+            let Some(needed) = self.stated.get(position) else { continue };
+            // Only restrictions pass on: a rule without a label does not get one from the rules that it uses.
+            let limits = StatedHandling { tlp: None, floor: needed.tlp.max(needed.floor), ..needed.clone() };
+            for user in users.get(position).into_iter().flatten() {
+                let Some(stated) = self.stated.get_mut(*user) else { continue };
+                let before = (stated.floor, stated.marking().ok());
+                *stated = stated.and(&limits);
+                if (stated.floor, stated.marking().ok()) != before {
+                    changed.insert(*user);
+                }
+            }
+        }
+    }
+
+    /// Gives the container the level of its least restricted valid rule. It counts as labelled only if all valid rules are.
+    fn mark_container(&mut self) {
+        let is_rule = |part: &FilePart| part.kind == PartKind::Content && part.fault.is_none();
+        let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
+
+        let tlp = if self.container.tlp.is_none() {
+            rules().map(|rule| rule.tlp.and(level(rule))).min().flatten()
+        } else {
+            None
+        };
+        let widest = StatedHandling {
+            tlp,
+            floor: rules().map(level).min().flatten(),
+            held: rules().map(|rule| rule.held).min().flatten(),
+            ..StatedHandling::default()
+        };
+        self.container = self.container.and(&widest);
+    }
+}
+
+/// The strictest stated TLP level.
+pub(super) fn level(stated: &StatedHandling) -> Option<Tlp> {
+    stated.held.map(|_| Tlp::Red).max(stated.tlp).max(stated.floor)
+}
+
+/// Whether the comments around a rule have an ambiguous restriction hint, which may also apply to other rules.
+pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
+    let comments = match kind {
+        FileKind::Sigma => text.split_inclusive('\n').filter(|line| line.starts_with('#')).collect(),
+        FileKind::Yara => yara::comments_around(text),
+        FileKind::File => String::new(),
+    };
+    signs::in_text(&comments).holds(Some(Tlp::Green))
+}
+
+/// Keeps only what restricts sharing. For example, `TLP:CLEAR` in running text must not become the file's label.
+fn restricting(found: RestrictionSigns) -> RestrictionSigns {
+    RestrictionSigns { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
+}
+
+fn read(place: &str, warnings: &mut Vec<Warning>, found: RestrictionSigns) -> StatedHandling {
+    let mut reading = LabelCollector::new(place, warnings);
+    found.labels().into_iter().for_each(|label| reading.label(label, found.tlp.map_or("", Tlp::label)));
+    reading.finish()
+}

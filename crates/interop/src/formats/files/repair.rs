@@ -1,0 +1,74 @@
+//! Repairs the damage that editors and chat programs do to rule files.
+
+use super::document::FileKind;
+use super::{sigma, yara};
+use crate::formats::extract::windows_1252;
+
+const NO_BREAK_SPACE: &str = "\u{a0}";
+
+/// Converts to UTF-8, strips a Markdown code fence, and normalises line ends and spaces. A clean file is unchanged.
+pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
+    let text = String::from_utf8(bytes).unwrap_or_else(|error| {
+        error.as_bytes().split_inclusive(|byte| b"\r\n".contains(byte)).map(|line| decode_line(kind, line)).collect()
+    });
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
+    // DOS ends a file with Ctrl-Z.
+    let text = match without_fence(&text).trim_end_matches('\u{1a}') {
+        inner if inner.len() < text.len() => inner.to_owned(),
+        _ => text,
+    };
+    // Web pages and PDF files indent with no-break spaces.
+    match kind {
+        FileKind::Yara if text.contains(NO_BREAK_SPACE) => yara::with_spaces_for(NO_BREAK_SPACE, &text),
+        FileKind::Sigma if text.contains(NO_BREAK_SPACE) => repaired_sigma(text),
+        _ => text,
+    }
+}
+
+/// Replaces no-break spaces in indentation and after keys, if that makes an invalid file valid. In values they may be intended.
+fn repaired_sigma(text: String) -> String {
+    let is_valid = |text: &str| sigma::items(text).is_ok_and(|items| items.iter().all(|it| it.part.fault.is_none()));
+    if is_valid(&text) {
+        return text;
+    }
+    let repair = |line: &str| {
+        let rest = line.trim_start_matches([' ', '-', '\u{a0}']);
+        let after_key = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_|.-".contains(c));
+        let value = after_key.strip_prefix(':').map_or(rest, |value| value.trim_start_matches([' ', '\u{a0}']));
+        line.strip_suffix(value).unwrap_or_default().replace(NO_BREAK_SPACE, " ") + value
+    };
+    let repaired: String = text.split_inclusive('\n').map(repair).collect();
+    if is_valid(&repaired) { repaired } else { text }
+}
+
+/// A line that is not UTF-8 is Windows-1252. YARA searches for the bytes of a string, so those are kept, as escapes.
+fn decode_line(kind: FileKind, line: &[u8]) -> String {
+    match std::str::from_utf8(line) {
+        Ok(line) => line.to_owned(),
+        Err(_) if kind == FileKind::Yara && line.contains(&b'$') => {
+            let escape = |byte: &u8| if byte.is_ascii() { char::from(*byte).into() } else { format!("\\x{byte:02x}") };
+            line.iter().map(escape).collect()
+        }
+        Err(_) => windows_1252(line).into_owned(),
+    }
+}
+
+pub(super) fn without_fence(text: &str) -> &str {
+    let fenced = text.trim().strip_prefix("```").and_then(|rest| rest.strip_suffix("```")?.split_once('\n'));
+    // Any other word after the fence could be a label.
+    let is_language = |word: &str| ["", "sigma", "yaml", "yml", "yar", "yara"].contains(&&*word.trim().to_lowercase());
+    fenced.filter(|(language, _)| is_language(language)).map_or(text, |(_, inner)| inner)
+}
+
+/// The kind of rules that a text is probably meant to hold, although no format recognises it.
+pub(crate) fn intended_kind(text: &[u8], file_name: Option<&str>) -> Option<FileKind> {
+    let text = String::from_utf8_lossy(text);
+    let name = file_name.unwrap_or_default().to_lowercase();
+    match name.rsplit('.').next() {
+        _ if text.contains('\0') => None,
+        Some("yar" | "yara") => Some(FileKind::Yara),
+        Some("yml" | "yaml") => Some(FileKind::Sigma),
+        _ if yara::has_rule(&text) => Some(FileKind::Yara),
+        _ => sigma::has_rule(&text).then_some(FileKind::Sigma),
+    }
+}

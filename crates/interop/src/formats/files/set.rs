@@ -1,0 +1,368 @@
+//! Joins the rule files of many objects into one that YARA, YARA-X or pySigma loads.
+//!
+//! Each file keeps its comments and so its licence. No file may change what another one detects: a name that is taken gets a
+//! suffix, and YARA's wildcards and global rules are confined to their own file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::units::Units;
+
+use super::checked::{CheckedFile, ParsedRules};
+use super::document::{FileKind, derived_uuid};
+use super::part::{FilePart, PartKind, UnmetRequirement, splice, users};
+use super::{sigma, yara};
+use crate::values::labelling::printable;
+
+const SUFFIX_BYTES: usize = 9;
+/// Upper bound on how much a name or a rule's comment can grow from one set to another.
+const GROWTH_BYTES_MAX: usize = 16;
+
+/// A range of a file, and the text that replaces it.
+type Edit = (Range<usize>, String);
+
+/// The rules of one Sigma file that share a name or id.
+struct SigmaNameUse {
+    /// What the first of them is called in the set.
+    name_in_set: String,
+    rules: u32,
+}
+
+/// A rule set that is written one object at a time.
+pub struct RuleSet {
+    kind: FileKind,
+    with_externals: bool,
+    /// The external variables and modules that the reader's scanner has.
+    defined: BTreeSet<String>,
+    /// Names that no rule may have, because scanners or other rules use them.
+    reserved: BTreeSet<String>,
+    /// Rule names and ids.
+    taken: BTreeSet<String>,
+    /// The next attempt number, keyed by a name's first alternative. Restarting at zero would make many clashes quadratic.
+    attempts: BTreeMap<String, u32>,
+    imported: BTreeSet<String>,
+    files: BTreeSet<[u8; 32]>,
+}
+
+impl RuleSet {
+    /// An empty set. Without `with_externals` it leaves out YARA rules that need a variable or module which a plain scanner lacks.
+    pub fn new(kind: FileKind, with_externals: bool) -> Self {
+        let reserved =
+            if kind == FileKind::Yara { yara::reserved_names().map(str::to_owned).collect() } else { BTreeSet::new() };
+        let (defined, taken, attempts, imported, files) = Default::default();
+        Self { kind, with_externals, defined, reserved, taken, attempts, imported, files }
+    }
+
+    /// Includes the YARA rules that need no external variables and modules but these.
+    #[must_use]
+    pub fn with_defined<'n>(mut self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        self.defined.extend(names.into_iter().map(str::to_owned));
+        self.reserved.extend(self.defined.iter().cloned());
+        self
+    }
+
+    /// The text to append for the visible units of an object. It is empty for a file that the set has already.
+    pub fn add(&mut self, uuid: ObjectUuid, origin: &str, units: &Units) -> String {
+        let file = CheckedFile::new(self.kind, units);
+        self.add_checked(uuid, origin, &file)
+    }
+
+    /// Like [`Self::add`], for a file of the set's kind that was checked before.
+    pub fn add_checked(&mut self, uuid: ObjectUuid, origin: &str, file: &CheckedFile) -> String {
+        if file.text.is_empty() || !self.files.insert(file.digest) {
+            return String::new();
+        }
+        let source = format!("{}, object {} from {}", file.tlp(), uuid.hyphenated(), printable(origin));
+        match &file.rules {
+            Ok(ParsedRules::Sigma(items)) => self.sigma(uuid, &source, &file.text, items),
+            Ok(ParsedRules::Yara(items)) => self.yara(uuid, &source, &file.text, items),
+            Ok(ParsedRules::None) => String::new(),
+            Err(cause) => self.note(&source, &format!("has no rule that can be loaded: {cause}")),
+        }
+    }
+
+    /// An upper bound on the bytes that a file adds to any set, regardless of name clashes and defined externals.
+    pub fn bytes_max(kind: FileKind, origin: &str, file: &CheckedFile) -> usize {
+        let mut set = Self::new(kind, false);
+        let names: usize = match &file.rules {
+            Ok(ParsedRules::Sigma(items)) => {
+                items.iter().map(|item| 1 + item.names.len() + item.references.len()).sum()
+            }
+            Ok(ParsedRules::Yara(items)) => {
+                set = set.with_defined(items.iter().flat_map(|item| &item.externals).map(String::as_str));
+                let used: usize = items.iter().flat_map(|item| &item.references).map(|(_, rules)| rules.len()).sum();
+                used + items.iter().map(|item| 1 + item.part.needs.len()).sum::<usize>()
+            }
+            Ok(ParsedRules::None) | Err(_) => 0,
+        };
+        set.add_checked(ObjectUuid([0; 16]), origin, file).len() + GROWTH_BYTES_MAX * names
+    }
+
+    /// The comment that replaces an omitted rule or file. `subject` must be printable; `reason` is sanitised.
+    pub fn note(&self, subject: &str, reason: &str) -> String {
+        let marker = if self.kind == FileKind::Sigma { "#" } else { "//" };
+        format!("{marker} Left out: {subject} {}.\n", reason.replace(|c: char| !(' '..='~').contains(&c), "?"))
+    }
+
+    /// Claims `name` or, if it is taken, the first free alternative from attempt `first` on.
+    fn take(&mut self, name: &str, first: u32, alternative: impl Fn(u32) -> String) -> String {
+        let mut claim = |candidate: &str| !self.reserved.contains(candidate) && self.taken.insert(candidate.to_owned());
+        if claim(name) {
+            return name.to_owned();
+        }
+        let next = self.attempts.entry(alternative(0)).or_default();
+        let mut candidates = (first.max(*next)..).map(|attempt| (attempt, alternative(attempt)));
+        let (attempt, given) = candidates.find(|(_, candidate)| claim(candidate.as_str())).unwrap_or_default();
+        *next = attempt + 1;
+        given
+    }
+
+    /// Renders the rules of a Sigma file under names that are unique in the set. An omitted rule becomes a comment.
+    fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::SigmaItem]) -> String {
+        // Claim all names first, since a rule can refer to a later one.
+        let mut names = BTreeMap::new();
+        let renames: Vec<Vec<Edit>> = items.iter().map(|item| self.claim_sigma_names(uuid, item, &mut names)).collect();
+        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
+        let reasons = with_dependents(&parts, parts.iter().map(|part| own_reason(part)).collect());
+
+        let mut out = String::new();
+        let mut header = "";
+        for ((item, mut edits), reason) in items.iter().zip(renames).zip(reasons) {
+            let part = &item.part;
+            if part.kind == PartKind::Header {
+                header = text.get(part.range.clone()).unwrap_or_default();
+                continue;
+            }
+            if let Some(reason) = reason {
+                out.push_str(&self.note(&printable(&part.name), &reason));
+                continue;
+            }
+
+            for reference in &item.references {
+                if let Some(target) = names.get(reference.text.as_str())
+                    && target.name_in_set != reference.text
+                {
+                    edits.push((reference.range.clone(), target.name_in_set.clone()));
+                }
+            }
+
+            // The file's header, with its licence, goes above the first rule that is included.
+            out.push_str(&format!("---\n# {source}\n"));
+            push_comments(&mut out, std::mem::take(&mut header));
+            push_sigma_rule(&mut out, text, part, edits);
+        }
+
+        // A template must not apply to the rules of the next file.
+        if items.iter().any(|item| item.part.kind == PartKind::Template) {
+            out.push_str("---\naction: reset\n");
+        }
+        out
+    }
+
+    /// Claims a rule's id and name, and returns the edits for those that had to change.
+    fn claim_sigma_names<'i>(
+        &mut self,
+        uuid: ObjectUuid,
+        item: &'i sigma::SigmaItem,
+        names: &mut BTreeMap<&'i str, SigmaNameUse>,
+    ) -> Vec<Edit> {
+        let mut edits = Vec::new();
+        for name in &item.names {
+            let earlier_rules = names.get(name.text.as_str()).map_or(0, |name_use| name_use.rules);
+            let name_in_set = self.take(&name.text, earlier_rules, |attempt| sigma_name(&name.text, uuid, attempt));
+            if name_in_set != name.text {
+                edits.push((name.range.clone(), name_in_set.clone()));
+            }
+            names.entry(name.text.as_str()).or_insert(SigmaNameUse { name_in_set, rules: 0 }).rules += 1;
+        }
+        edits
+    }
+
+    /// Why the set must omit a YARA rule or import, ignoring its dependencies.
+    fn yara_reason(&mut self, item: &yara::YaraItem) -> Option<String> {
+        if let Some(reason) = own_reason(&item.part) {
+            return Some(reason);
+        }
+        // An external variable must not resolve to a rule from another file.
+        let is_lacking =
+            |name: &&String| !(self.with_externals || self.defined.contains(*name)) || self.taken.contains(*name);
+        if let Some(name) = item.externals.iter().find(is_lacking) {
+            return Some(format!("needs `{}`", printable(name)));
+        }
+        self.reserved.extend(item.externals.iter().cloned());
+        None
+    }
+
+    /// Renders the rules of a YARA file under names that are unique in the set. An omitted rule becomes a comment.
+    fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
+        let names: Vec<String> = items.iter().map(|item| self.claim_yara_name(uuid, item)).collect();
+        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
+        let reasons = with_dependents(&parts, items.iter().map(|item| self.yara_reason(item)).collect());
+        let globals = find_global_rules(items);
+
+        // A rule can only name earlier ones, so global rules come first, with all that they use.
+        let mut ordered: Vec<_> = items.iter().zip(&names).zip(reasons).zip(find_early_items(items)).collect();
+        ordered.sort_by_key(|(_, is_early)| !is_early);
+
+        let mut out = format!("\n// {source}\n");
+        for (((item, name), reason), is_early) in ordered {
+            let part = &item.part;
+            if let Some(reason) = reason {
+                if part.kind == PartKind::Content {
+                    out.push_str(&self.note(&printable(&part.name), &reason));
+                }
+                continue;
+            }
+
+            let required_globals = if is_early { &[] } else { globals.as_slice() };
+            let mut edits = build_yara_edits(item, name, &names, required_globals);
+            let is_repeated_import = part.kind == PartKind::Import && !self.imported.insert(part.name.clone());
+            if is_repeated_import {
+                edits.push((item.name.clone(), String::new()));
+            }
+            splice(&mut out, text, part.range.clone(), edits);
+            end_line(&mut out);
+        }
+        out
+    }
+
+    /// Claims a name for a valid rule. Any other item gets an empty name.
+    fn claim_yara_name(&mut self, uuid: ObjectUuid, item: &yara::YaraItem) -> String {
+        if item.part.kind != PartKind::Content || item.part.fault.is_some() {
+            return String::new();
+        }
+
+        let name = item.part.name.as_str();
+        let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
+        self.take(name, 0, |attempt| with_suffix(stem, uuid, attempt))
+    }
+}
+
+fn find_global_rules(items: &[yara::YaraItem]) -> Vec<usize> {
+    items.iter().enumerate().filter(|(_, item)| item.global.is_some()).map(|(position, _)| position).collect()
+}
+
+/// For each item, whether it is a header, an import, a global rule, or a rule that a global rule depends on.
+fn find_early_items(items: &[yara::YaraItem]) -> Vec<bool> {
+    let mut is_early: Vec<bool> =
+        items.iter().map(|item| item.part.kind != PartKind::Content || item.global.is_some()).collect();
+
+    // References only point backwards, so one pass from the end finds indirect dependencies too.
+    for (position, item) in items.iter().enumerate().rev() {
+        if is_early.get(position) != Some(&true) {
+            continue;
+        }
+        for used in item.references.iter().flat_map(|(_, rules)| rules) {
+            if let Some(flag) = is_early.get_mut(*used) {
+                *flag = true;
+            }
+        }
+    }
+    is_early
+}
+
+/// Builds the edits that rename a YARA rule to `name`, and keep it apart from the rules of other files.
+///
+/// `names` has the new name of each item of the file, and `globals` the positions of the global rules that apply.
+fn build_yara_edits(item: &yara::YaraItem, name: &str, names: &[String], globals: &[usize]) -> Vec<Edit> {
+    // Spell out wildcards, which would also match the rules of other files.
+    let mut edits = Vec::new();
+    for (range, rules) in &item.references {
+        edits.push((range.clone(), join_names(names, rules, ", ")));
+    }
+    if item.part.kind == PartKind::Content {
+        edits.push((item.name.clone(), name.to_owned()));
+    }
+
+    // A global rule would apply to the whole set. Make it an ordinary one, which this file's rules require.
+    if let Some(keyword) = &item.global {
+        edits.push((keyword.clone(), String::new()));
+    }
+    if !globals.is_empty() {
+        let Range { start, end } = item.condition;
+        edits.push((start..start, format!("{} and (", join_names(names, globals, " and "))));
+        edits.push((end..end, ")".to_owned()));
+    }
+    edits
+}
+
+fn join_names(names: &[String], positions: &[usize], separator: &str) -> String {
+    positions.iter().filter_map(|position| names.get(*position)).map(String::as_str).collect::<Vec<_>>().join(separator)
+}
+
+/// Appends a Sigma rule. Of the text around it only comments are kept, so that it is exactly one YAML document.
+fn push_sigma_rule(out: &mut String, text: &str, part: &FilePart, edits: Vec<Edit>) {
+    let before = text.get(part.range.start..part.body.start).unwrap_or_default();
+    let lines_above = before.get(..before.rfind('\n').map_or(0, |end| end + 1)).unwrap_or_default();
+    push_comments(out, lines_above);
+
+    let mut rule = String::new();
+    splice(&mut rule, text, part.range.start + lines_above.len()..part.body.end, edits);
+    out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(without_separator));
+    end_line(out);
+
+    push_comments(out, text.get(part.body.end..part.range.end).unwrap_or_default());
+}
+
+fn end_line(out: &mut String) {
+    if !out.ends_with('\n') {
+        out.push('\n');
+    }
+}
+
+/// Why every set must omit this rule, whatever the reader's tools support.
+fn own_reason(part: &FilePart) -> Option<String> {
+    match (&part.fault, &part.external) {
+        (Some(fault), _) => Some(format!("is invalid: {}", fault.cause)),
+        (None, Some(UnmetRequirement::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause)),
+        // No hub may filter the rules of another.
+        (None, Some(UnmetRequirement::Rules)) => Some("filters rules of other files".to_owned()),
+        (None, Some(UnmetRequirement::Aggregation)) => Some("needs an aggregation of Sigma 1".to_owned()),
+        (None, Some(UnmetRequirement::Name(_)) | None) => None,
+    }
+}
+
+/// Extends `reasons` to all parts that transitively depend on an omitted part.
+fn with_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
+    let users = users(parts.iter().copied());
+    let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
+    while let Some(position) = open.pop() {
+        let name = parts.get(position).map(|part| printable(&part.name)).unwrap_or_default();
+        for user in users.get(position).into_iter().flatten() {
+            let Some(reason) = reasons.get_mut(*user).filter(|reason| reason.is_none()) else { continue };
+            *reason = Some(format!("needs `{name}`"));
+            open.push(*user);
+        }
+    }
+    reasons
+}
+
+fn without_separator(line: &str) -> &str {
+    if sigma::is_separator(line) { line.trim_start_matches(['-', ' ']) } else { line }
+}
+
+/// Appends the comments and empty lines among some lines of YAML.
+fn push_comments(out: &mut String, lines: &str) {
+    for line in lines.lines().map(|line| without_separator(line).trim_start()) {
+        if line.is_empty() || line.starts_with('#') {
+            out.extend([line, "\n"]);
+        }
+    }
+}
+
+fn sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+    match uuid::Uuid::try_parse(name) {
+        Ok(_) => derived_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
+        Err(_) if sigma::resembles_id(&with_suffix(name, uuid, 0)) => {
+            with_suffix(&format!("{name}_rule"), uuid, attempt)
+        }
+        Err(_) => with_suffix(name, uuid, attempt),
+    }
+}
+
+/// Appends a suffix derived from the object's UUID, as in `name_1a2b3c4d`.
+fn with_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+    let [a, b, c, d, ..] = uuid.0;
+    format!("{name}_{:08x}", u32::from_be_bytes([a, b, c, d]).wrapping_add(attempt))
+}

@@ -1,0 +1,365 @@
+//! Cuts a Sigma file into its YAML documents, and finds the rules that correlations and filters refer to.
+
+mod condition;
+mod detection;
+mod item;
+mod lint;
+mod references;
+mod regex;
+mod require;
+
+use std::ops::Range;
+
+use super::part::{
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_text, header_end,
+    propagate_rule_errors, too_many,
+};
+use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
+use crate::formats::intake::IntakeError;
+pub(super) use item::SigmaItem;
+use item::SigmaRuleName;
+pub(super) use references::resembles_id;
+use references::{mark_cycles, resolve_references};
+use require::invalid;
+
+/// Typical top-level keys, used to recognise a rule.
+const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
+
+/// Whether a text has the top-level keys of a Sigma rule.
+pub(super) fn is_sigma(text: &str) -> bool {
+    let has = |key: &str| text.split(['\n', '\r']).any(|line| line.starts_with(key));
+    has("logsource:") || (has("title:") && (has("detection:") || has("correlation:")))
+}
+
+/// Whether a text has some keys of a Sigma rule, however they are indented.
+pub(super) fn has_rule(text: &str) -> bool {
+    KEYS.iter().filter(|key| value_of(text, key).is_some()).count() > 1
+}
+
+/// What follows a key in the first line that has it, in a text that need not be valid YAML.
+fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
+    let is_key = |name: &str| name.trim_matches([' ', '\t', '-', '"']).eq_ignore_ascii_case(key);
+    text.lines().filter_map(|line| line.split_once(':')).find(|(name, _)| is_key(name)).map(|(_, it)| it.trim())
+}
+
+/// Splits a file into parts, including invalid rules.
+pub(super) fn items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
+    check_text(text, is_forbidden_character)?;
+    if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
+        return Err(too_many("rules", PARTS_MAX));
+    }
+
+    let mut start = header(text);
+    let mut references = 0;
+    let mut file =
+        SigmaFileParser { text, items: Vec::new(), budget: CopyBudget::new(), template: None, previous: None };
+    if start > 0 {
+        file.items.push(SigmaItem { part: FilePart::header(0..start), ..SigmaItem::default() });
+    }
+
+    for document in documents(text, start) {
+        // A document of comments belongs to the next rule.
+        let Some(root) = yaml::parse(text, document.clone(), &mut file.budget).transpose() else { continue };
+        let body_start = match &root {
+            Ok(root) => root.at,
+            Err(_) => find_code_start(text, &document).unwrap_or(start),
+        };
+        let part = FilePart { range: start..document.end, body: body_start..document.end, ..FilePart::default() };
+        let item = file.item(part, root).map_err(|fault| fault.in_file(text))?;
+
+        references += item.references.len();
+        if references > REFERENCES_MAX {
+            return Err(too_many("references between rules", REFERENCES_MAX));
+        }
+        file.items.push(item);
+        start = document.end;
+    }
+
+    // Comments at the end of the file belong to the last rule.
+    let mut items = file.items;
+    if let Some(last) = items.last_mut() {
+        last.part.range.end = text.len();
+    }
+
+    resolve_references(&mut items);
+    mark_cycles(&mut items);
+    propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
+    Ok(items)
+}
+
+fn is_forbidden_character(c: char) -> bool {
+    (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c)
+}
+
+/// Where a document's leading comments and separator end. The document need not be valid YAML.
+fn find_code_start(text: &str, document: &Range<usize>) -> Option<usize> {
+    let (offset, _) = lines(text, document.start).find(|(_, line)| !is_comment(line) && !is_separator(line))?;
+    Some(offset.min(document.end))
+}
+
+struct SigmaFileParser<'t> {
+    text: &'t str,
+    items: Vec<SigmaItem>,
+    budget: CopyBudget,
+    /// The last `action: global` or `reset` with its position, and what it adds to each rule.
+    template: Option<(usize, Option<YamlNode>)>,
+    /// The last rule with its position, for `action: repeat`.
+    previous: Option<(usize, YamlNode)>,
+}
+
+impl SigmaFileParser<'_> {
+    /// Builds the item for one YAML document of the file.
+    ///
+    /// A rule's error is recorded in its item. An invalid template or non-rule fails the whole file, since it may
+    /// affect other rules.
+    fn item(&mut self, part: FilePart, root: Result<YamlNode, RuleError>) -> Result<SigmaItem, RuleError> {
+        let mut item = SigmaItem { part, ..SigmaItem::default() };
+        let source = self.text.get(item.part.range.clone()).unwrap_or_default();
+        let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
+        let is_parsed = root.is_ok();
+
+        match root.and_then(|root| self.document(&mut item, root)) {
+            Err(fault) if is_template || item.part.kind == PartKind::Template || !has_rule(source) => {
+                return Err(fault);
+            }
+            Err(fault) => {
+                self.previous = None;
+                item.part.fault = Some(fault);
+            }
+            Ok(()) => {}
+        }
+
+        if let Some((at, _)) = lines(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
+            let fault = RuleError::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
+            item.part.set_unloadable(fault);
+        }
+
+        // Without a parse tree, take the title and the values from the raw text.
+        if !is_parsed {
+            item.part.name = value_of(source, "title").unwrap_or_default().to_owned();
+            item.part.add_value(source.split_once("detection:").map_or(source, |(_, detection)| detection));
+        }
+
+        item.part.identity = item.names.first().map_or(&item.part.name, |name| &name.text).clone();
+        Ok(item)
+    }
+
+    /// Lints a YAML document and fills in its item. It is a template, a correlation, a filter or a detection rule.
+    fn document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
+        let position = self.items.len();
+        describe(&mut item.part, &root);
+        lint::document(&root)?;
+
+        let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
+        item.names = names.map(|node| name(self.text, node)).collect::<Result<_, _>>()?;
+        item.has_id = root.get("id").is_some();
+
+        if let Some(action) = root.get("action") {
+            let action_offset = action.at;
+            match action.text().unwrap_or_default() {
+                keyword @ ("global" | "reset") => {
+                    // `global` adds its keys to each rule that follows, until a `reset`.
+                    let shared_keys = if keyword == "global" { Some(root) } else { None };
+                    item.part.kind = PartKind::Template;
+                    self.template = Some((position, shared_keys));
+                    self.previous = None;
+                    return Ok(());
+                }
+                "repeat" => root = self.repeat_previous_rule(item, root, action_offset)?,
+                _ => return Err(invalid(action_offset, "`action` must be one of global, reset, repeat")),
+            }
+        } else if is_correlation_or_filter(&root) {
+            check(&mut item.part, &root)?;
+            return refer(self.text, item, &root);
+        } else {
+            self.apply_template(item, &mut root)?;
+        }
+
+        // pySigma always treats the merged document as a detection rule.
+        let is_plain = !is_correlation_or_filter(&root);
+        require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
+        check(&mut item.part, &root)?;
+
+        root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut item.part.name);
+        if detection::has_aggregation(&root) {
+            item.part.external = Some(UnmetRequirement::Aggregation);
+        }
+        self.previous = Some((position, root));
+        Ok(())
+    }
+
+    /// Returns a copy of the previous rule with `changes` merged into it.
+    fn repeat_previous_rule(
+        &mut self,
+        item: &mut SigmaItem,
+        changes: YamlNode,
+        action_offset: usize,
+    ) -> Result<YamlNode, RuleError> {
+        let Some((position, previous)) = &self.previous else {
+            return Err(invalid(action_offset, "`action: repeat` needs a valid rule before it"));
+        };
+
+        item.part.needs.push(*position);
+        let inherited = self.items.get(*position).and_then(|repeated| repeated.part.external.clone());
+        item.part.external = inherited.filter(|requirement| matches!(requirement, UnmetRequirement::Aggregation));
+
+        let mut rule = self.budget.copy(previous, action_offset)?;
+        rule.update(changes)?;
+        Ok(rule)
+    }
+
+    /// Merges the current template into a rule, and records which of the rule's names it overrides.
+    fn apply_template(&mut self, item: &mut SigmaItem, root: &mut YamlNode) -> Result<(), RuleError> {
+        let Some((position, template)) = &self.template else { return Ok(()) };
+        item.part.needs.push(*position);
+        let Some(template) = template else { return Ok(()) };
+
+        let is_set = |key: &str| template.members().iter().any(|(member, _)| member.text() == Some(key));
+        let own_names = ["id", "name"].into_iter().filter(|key| root.get(key).is_some()).zip(&item.names);
+        item.overridden = own_names.filter(|(key, _)| is_set(key)).map(|(_, name)| name.text.clone()).collect();
+        root.update(self.budget.copy(template, root.at)?)
+    }
+}
+
+fn is_correlation_or_filter(root: &YamlNode) -> bool {
+    root.get("correlation").is_some() || root.get("filter").is_some()
+}
+
+/// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
+fn check(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleError> {
+    match lint::rule(root) {
+        Err(fault) if fault.is_minor => part.set_unloadable(fault),
+        other => other?,
+    }
+    Ok(())
+}
+
+fn lines(text: &str, start: usize) -> impl Iterator<Item = (usize, &str)> {
+    text.get(start..).unwrap_or_default().split_inclusive('\n').scan(start, |at, line| {
+        *at += line.len();
+        Some((*at - line.len(), line))
+    })
+}
+
+pub(super) fn is_separator(line: &str) -> bool {
+    line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace))
+}
+
+fn is_comment(line: &str) -> bool {
+    line.starts_with('#') || line.trim().is_empty()
+}
+
+fn header(text: &str) -> usize {
+    match lines(text, 0).find(|(_, line)| !is_comment(line)) {
+        Some((at, line)) if is_separator(line) => at,
+        first => {
+            let comments = lines(text, 0).take_while(|(at, _)| first.is_some_and(|(end, _)| *at < end));
+            let blank = comments.filter(|(_, line)| line.trim().is_empty());
+            header_end(text, blank.map(|(at, line)| at.saturating_sub(1)..at + line.len()))
+        }
+    }
+}
+
+/// Splits the text into YAML documents. Comments directly above a `---` belong to the document that follows.
+fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
+    let mut documents = Vec::new();
+    let mut begin = start;
+    let mut comments = None;
+    for (at, line) in lines(text, start) {
+        if is_separator(line) {
+            let end = comments.take().unwrap_or(at);
+            documents.push(begin..end);
+            begin = end;
+        } else if line.starts_with('#') {
+            comments.get_or_insert(at);
+        } else if !is_comment(line) {
+            comments = None;
+        }
+    }
+    documents.push(begin..text.len());
+    documents
+}
+
+/// Reads the title, labels and values of a document.
+fn describe(part: &mut FilePart, root: &YamlNode) {
+    root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut part.name);
+    for (key, value) in root.members() {
+        let texts = value.items().iter().filter_map(YamlNode::text);
+        match key.text().unwrap_or_default() {
+            "tags" => texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.add_field(name, tag)),
+            "id" | "detection" => add_values(part, value),
+            key => texts.for_each(|text| part.add_field(key, text)),
+        }
+    }
+}
+
+fn add_values(part: &mut FilePart, node: &YamlNode) {
+    match &node.value {
+        YamlValue::Null => {}
+        YamlValue::Scalar(text, _) => part.add_value(text.trim_matches('*')),
+        YamlValue::List(items) => items.iter().for_each(|item| add_values(part, item)),
+        YamlValue::Map(members) => members.iter().for_each(|(_, value)| add_values(part, value)),
+    }
+}
+
+/// Finds the rules that a correlation or filter names.
+fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleError> {
+    item.is_filter = root.get("correlation").is_none();
+    let Some(section) = root.get("correlation").or(root.get("filter")) else { return Ok(()) };
+    let rules = section.get("rules").map_or(&[][..], YamlNode::items);
+
+    // A filter for `any` rule would also apply to the rules of other files.
+    if item.is_filter && rules.iter().all(|rule| rule.text().is_some_and(|rule| rule.eq_ignore_ascii_case("any"))) {
+        item.part.external = Some(UnmetRequirement::Rules);
+        return Ok(());
+    }
+
+    let mut named: Vec<&YamlNode> = rules.iter().collect();
+    if !item.is_filter
+        && let Some(aliases) = section.get("aliases")
+    {
+        for (_, fields) in aliases.members() {
+            named.extend(fields.members().iter().map(|(rule, _)| rule));
+        }
+    }
+    item.references = named.iter().map(|node| name(text, node)).collect::<Result<_, _>>()?;
+
+    // pySigma treats a number as an index, and applies such a filter to the rules of every file.
+    if let Some(node) = named.iter().find(|node| !node.is_string()) {
+        item.part.set_unloadable(invalid(node.at, "the name of the rule needs quotes"));
+    }
+
+    match section.get("condition") {
+        Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
+        _ => Ok(()),
+    }
+}
+
+/// Finds the rules in a condition such as `a and not b`, with their ranges in the file.
+fn collect_condition_references(text: &str, item: &mut SigmaItem, node: &YamlNode) -> Result<(), RuleError> {
+    let mut offset = node.at;
+    for word in condition::words(node.text().unwrap_or_default()) {
+        let distance = text.get(offset..item.part.range.end).and_then(|rest| rest.find(word));
+        let start = offset + distance.ok_or_else(|| not_plain(node))?;
+        offset = start + word.len();
+        if condition::is_operand(word) {
+            item.references.push(SigmaRuleName { text: word.to_owned(), range: start..offset });
+        }
+    }
+    Ok(())
+}
+
+fn not_plain(node: &YamlNode) -> RuleError {
+    RuleError::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
+}
+
+fn name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleError> {
+    let written = node.text().unwrap_or_default();
+    let rest = text.get(node.at..).unwrap_or_default();
+    let start = node.at + usize::from(rest.starts_with(['"', '\'']));
+    if written.is_empty() || text.get(start..start + written.len()) != Some(written) {
+        return Err(not_plain(node));
+    }
+    let compared = lint::uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
+    Ok(SigmaRuleName { text: compared, range: start..start + written.len() })
+}

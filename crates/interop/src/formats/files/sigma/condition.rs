@@ -1,0 +1,93 @@
+//! The grammar of a Sigma condition.
+
+use std::collections::BTreeSet;
+
+use crate::values::labelling::printable;
+
+/// Maximum total size of a rule's conditions.
+pub(super) const BYTES_MAX: usize = 16 << 10;
+/// Maximum nesting of brackets and `not`. pySigma's parser is recursive.
+const NESTING_MAX: usize = 16;
+/// Maximum patterns such as `1 of selection_*` per rule. Each is compared with every selection.
+pub(super) const PATTERNS_MAX: usize = 100;
+
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
+    let pieces = text.split_ascii_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
+    let apart = pieces.map(|piece| piece.split_at(piece.trim_end_matches(['(', ')']).len()));
+    apart.flat_map(|(word, bracket)| [word, bracket]).filter(|word| !word.is_empty())
+}
+
+pub(super) fn is_operand(word: &str) -> bool {
+    !["(", ")", "and", "or", "not"].contains(&word)
+}
+
+/// Checks the grammar of a condition, and that it names only selections that exist.
+pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    let mut words = words(text).peekable();
+    let mut depth = 0usize;
+    let mut negations = 0usize;
+    let mut wants_operand = true;
+
+    // Operands and binary operators must alternate.
+    while let Some(word) = words.next() {
+        negations = if word == "not" { negations + 1 } else { 0 };
+        if depth + negations > NESTING_MAX {
+            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
+        }
+
+        match (wants_operand, word) {
+            (true, "not") => {}
+            (true, "(") => depth += 1,
+            (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
+                check_pattern(words.next().unwrap_or_default(), names)?;
+                wants_operand = false;
+            }
+            (true, name) => {
+                check_selection_name(name, names)?;
+                wants_operand = false;
+            }
+            (false, "and" | "or") => wants_operand = true,
+            (false, ")") if depth > 0 => depth -= 1,
+            (false, other) => return Err(format!("unexpected `{}` in the condition", printable(other))),
+        }
+    }
+
+    if wants_operand || depth > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
+}
+
+/// Checks the pattern in `1 of selection_*`.
+fn check_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !has_only_alphanumerics_or(pattern, "_*") {
+        let pattern = printable(pattern);
+        return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
+    }
+
+    let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
+    if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {
+        return Err(format!("no selection matches `{}`", printable(pattern)));
+    }
+    Ok(())
+}
+
+fn check_selection_name(name: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !names.contains(name) {
+        return Err(format!("the condition names `{}`, which is not a selection", printable(name)));
+    }
+    if !has_only_alphanumerics_or(name, "_-") {
+        return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", printable(name)));
+    }
+    Ok(())
+}
+
+fn has_only_alphanumerics_or(word: &str, marks: &str) -> bool {
+    word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
+}
+
+/// Whether a name fits a pattern in which `*` stands for anything.
+fn is_match(pattern: &str, name: &str) -> bool {
+    let mut pieces = pattern.split('*');
+    let rest = name.strip_prefix(pieces.next().unwrap_or_default());
+    let Some(last) = pieces.next_back() else { return rest == Some("") };
+    let rest = rest.and_then(|rest| pieces.try_fold(rest, |rest, piece| Some(rest.split_once(piece)?.1)));
+    rest.is_some_and(|rest| rest.ends_with(last))
+}

@@ -1,0 +1,218 @@
+//! The selections of a Sigma rule or filter: their values, and the modifiers that apply to them.
+
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+
+use super::regex::{self, SigmaRegexError};
+use super::require::{ensure, is_among, required};
+use super::{condition, invalid};
+use crate::formats::files::part::RuleError;
+use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
+use crate::values::labelling::printable;
+
+const SELECTIONS_MAX: usize = 1_000;
+/// Maximum modifiers per field. Each is checked against every value.
+const MODIFIERS_MAX: usize = 8;
+/// Dashes of one value that pySigma expands for `windash`.
+const DASHES_MAX: usize = 3;
+const MODIFIERS: &str = "all base64 base64offset cased cidr contains day dotall endswith exists expand fieldref gt gte hour i \
+                         ignorecase lt lte m minute month multiline neq re s startswith utf16 utf16be week wide windash year";
+
+/// The type of a value after applying the preceding modifiers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operand {
+    Text,
+    Expression,
+    Field,
+    Number,
+    Boolean,
+    Other,
+}
+
+/// Whether a rule's condition ends with an aggregation of Sigma 1, such as `| count() > 5`.
+pub(super) fn has_aggregation(root: &YamlNode) -> bool {
+    let conditions = root.get("detection").and_then(|section| section.get("condition"));
+    conditions.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).any(|text| text.contains('|'))
+}
+
+/// Checks the selections and the condition in `detection` or `filter`.
+pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleError> {
+    let reserved: &[&str] = if is_filter { &["condition", "rules"] } else { &["condition"] };
+    let mut names = BTreeSet::new();
+    for (name, (key, value)) in section.distinct_members().into_iter().filter(|(name, _)| !reserved.contains(name)) {
+        names.insert(name);
+        ensure(key.is_string(), key, "the name of a selection must be text")?;
+
+        // pySigma prefixes a filter's selection names, but only those of this form.
+        let is_prefixed = name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && !is_among(&name.to_ascii_lowercase(), "all and any not of or them");
+        let cause = "a filter's selection must begin with a letter, and must not be a keyword";
+        ensure(is_prefixed || !is_filter, key, cause)?;
+
+        ensure(names.len() <= SELECTIONS_MAX, key, &format!("it has more than {SELECTIONS_MAX} selections"))?;
+        selection(value)?;
+    }
+
+    check_conditions(required(section, "condition")?, &names, is_filter)
+}
+
+/// Checks the size and the grammar of one condition, or of a list of them.
+fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bool) -> Result<(), RuleError> {
+    let texts = || conditions.items().iter().filter_map(YamlNode::text);
+    let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
+    ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
+
+    let patterns = texts().flat_map(condition::words).filter(|word| *word == "of").count();
+    let cause = format!("`condition` has more than {} patterns", condition::PATTERNS_MAX);
+    ensure(patterns <= condition::PATTERNS_MAX, conditions, &cause)?;
+
+    for node in conditions.items() {
+        ensure(node.is_string(), node, "`condition` must be text")?;
+        let text = node.text().unwrap_or_default();
+        let search = match text.split_once('|') {
+            Some((search, _aggregation)) if !is_filter => search,
+            _ => text,
+        };
+        condition::check(search, names).map_err(|cause| invalid(node.at, &cause))?;
+    }
+    Ok(())
+}
+
+fn selection(node: &YamlNode) -> Result<(), RuleError> {
+    match &node.value {
+        YamlValue::List(items) if !items.is_empty() => items.iter().try_for_each(selection),
+        YamlValue::Map(fields) if !fields.is_empty() => {
+            node.distinct_members().into_values().try_for_each(|(key, values)| field(key, values))
+        }
+        YamlValue::Scalar(..) => operand(node).map(drop),
+        _ => Err(invalid(node.at, "the selection is empty")),
+    }
+}
+
+/// Checks a field such as `Image|endswith`: that its modifiers are known, are in a valid order, and suit its
+/// values.
+fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
+    ensure(key.is_string(), key, "the name of a field must be text")?;
+    let modifiers: Vec<&str> = key.text().unwrap_or_default().split('|').skip(1).collect();
+    ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
+
+    if let Some(unknown) = modifiers.iter().find(|modifier| !is_among(modifier, MODIFIERS)) {
+        return Err(invalid(key.at, &format!("unknown modifier `{}`", printable(unknown))));
+    }
+    if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_among(modifier, "re cidr exists")) {
+        return Err(invalid(key.at, &format!("`{late}` must be the first modifier")));
+    }
+
+    let is_keyword = key.text().is_some_and(|text| text.starts_with('|'));
+    ensure(!is_keyword || !modifiers.contains(&"exists"), key, "`exists` needs a field")?;
+    ensure(!has_modifier_after(&modifiers, "utf16 utf16be wide", "utf16"), key, "the field is encoded twice")?;
+
+    // Each modifier must accept the type that the one before it produces.
+    for value in values.items() {
+        let mut current_type = operand(value)?;
+        for modifier in &modifiers {
+            current_type = apply(modifier, current_type, value)?;
+        }
+    }
+
+    // This error is only minor, so it comes last and cannot hide another.
+    if has_modifier_after(&modifiers, "base64 base64offset fieldref", "contains startswith endswith") {
+        return Err(invalid(key.at, "`contains`, `startswith` and `endswith` must come after an encoding").minor());
+    }
+    Ok(())
+}
+
+/// Whether one of the space-separated modifiers `later` follows one of `earlier`.
+fn has_modifier_after(modifiers: &[&str], later: &str, earlier: &str) -> bool {
+    modifiers
+        .iter()
+        .skip_while(|modifier| !is_among(modifier, earlier))
+        .skip(1)
+        .any(|modifier| is_among(modifier, later))
+}
+
+fn operand(value: &YamlNode) -> Result<Operand, RuleError> {
+    match value.value {
+        YamlValue::Null => Ok(Operand::Other),
+        YamlValue::Scalar(_, ScalarType::String | ScalarType::Merge) => Ok(Operand::Text),
+        YamlValue::Scalar(_, ScalarType::Number) if value.is_finite_number() => Ok(Operand::Number),
+        YamlValue::Scalar(_, ScalarType::Number) => {
+            Err(invalid(value.at, "the number is not finite; put it in quotes"))
+        }
+        YamlValue::Scalar(_, ScalarType::Boolean) => Ok(Operand::Boolean),
+        YamlValue::Scalar(_, ScalarType::Date) => Err(invalid(value.at, "a date needs quotes")),
+        YamlValue::List(_) | YamlValue::Map(_) => Err(invalid(value.at, "expected a value or a list of values")),
+    }
+}
+
+/// Returns the type of a value after applying a modifier, or an error that says what the modifier needs instead.
+fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
+    use Operand::{Boolean, Expression, Field, Number, Other, Text};
+    let text = value.text().unwrap_or_default();
+    let needs = |needed: &str| invalid(value.at, &format!("`{modifier}` needs {needed}"));
+
+    match (modifier, operand) {
+        // pySigma prepends `.*` or a bracket, so the flags would no longer come first.
+        ("contains" | "startswith" | "endswith", Expression)
+            if ["(?i)", "(?m)", "(?s)"].iter().any(|flag| text.starts_with(flag)) =>
+        {
+            Err(needs("an expression without flags at its start; use the modifiers `i`, `m` and `s`").minor())
+        }
+        ("windash", Text) if dashes(text) > DASHES_MAX => {
+            Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).minor())
+        }
+
+        // These leave the type as it is.
+        ("all" | "neq", _)
+        | ("contains" | "startswith" | "endswith", Text | Expression | Field)
+        | ("i" | "ignorecase" | "m" | "multiline" | "s" | "dotall" | "expand", Expression)
+        | ("minute" | "hour" | "day" | "week" | "month" | "year", Number) => Ok(operand),
+
+        // These do not take plain text.
+        ("gt" | "gte" | "lt" | "lte", Number) | ("exists", Boolean) => Ok(Other),
+        ("gt" | "gte" | "lt" | "lte" | "minute" | "hour" | "day" | "week" | "month" | "year", _) => {
+            Err(needs("a number"))
+        }
+        ("i" | "ignorecase" | "m" | "multiline" | "s" | "dotall", _) => Err(needs("`re` before it")),
+        ("exists", _) => Err(needs("true or false")),
+
+        // All others take text, some only in a certain form.
+        ("re", Text) => match regex::check(text) {
+            Ok(()) => Ok(Expression),
+            Err(SigmaRegexError::Invalid(cause)) => Err(needs(&format!("a regular expression: {cause}"))),
+            Err(SigmaRegexError::Dialect(cause)) => {
+                Err(needs(&format!("an expression that all pySigma versions accept: {cause}")).minor())
+            }
+        },
+        ("cidr", Text) if is_network(text) => Ok(Other),
+        ("cidr", _) => Err(needs("a network, as in `192.0.2.0/24`")),
+        ("base64" | "base64offset" | "fieldref", Text) if has_wildcard(text) => Err(needs("text without `*` and `?`")),
+        ("wide" | "utf16" | "utf16be", Text) if !text.is_ascii() => Err(needs("ASCII text")),
+        ("fieldref", Text) => Ok(Field),
+        (_, Text) => Ok(Text),
+        _ => Err(needs("text; put the value in quotes")),
+    }
+}
+
+/// The dashes and slashes that begin a word.
+fn dashes(text: &str) -> usize {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let triples = std::iter::once(' ').chain(text.chars()).zip(text.chars()).zip(text.chars().skip(1));
+    triples.filter(|((before, dash), after)| !is_word(*before) && "-/".contains(*dash) && is_word(*after)).count()
+}
+
+fn has_wildcard(text: &str) -> bool {
+    let mut is_escaped = false;
+    text.chars().any(|c| {
+        let is_wildcard = !is_escaped && matches!(c, '*' | '?');
+        is_escaped = c == '\\' && !is_escaped;
+        is_wildcard
+    })
+}
+
+/// Unlike the `ipnet` crate, Python refuses leading zeros.
+fn is_network(text: &str) -> bool {
+    let is_address = text.split('/').next().is_some_and(|address| address.parse::<std::net::IpAddr>().is_ok());
+    is_address && (!text.contains('/') || text.parse::<IpNet>().is_ok_and(|network| network == network.trunc()))
+}

@@ -1,0 +1,471 @@
+//! Lints a YARA file and cuts it into rules. `boreal-parser` checks the syntax, and names are checked here.
+//!
+//! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
+
+mod error;
+mod extent;
+mod lexical;
+mod modules;
+mod regex;
+mod strings;
+mod tokens;
+mod types;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use boreal_parser::Params;
+use boreal_parser::file::YaraFileComponent;
+use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
+
+use super::part::{
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_rule_size, check_text,
+    header_end, propagate_rule_errors, splice, too_many,
+};
+use crate::formats::intake::IntakeError;
+use crate::values::labelling::printable;
+use error::CORRECT;
+use extent::{ItemExtent, NESTING_MAX};
+pub(super) use lexical::NAME_BYTES_MAX;
+use modules::MODULES;
+use tokens::{Token, YaraTokenKind, tokens};
+use types::YaraType;
+
+/// The external variables of LOKI and THOR, which public rules use. All are strings.
+const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
+/// Modules of some scanners, and functions of YARA-X.
+const OTHER_NAMES: &str = "crx cuckoo dex lnk macho magic vt float32 float32be float64 float64be int64 int64be";
+/// Maximum nesting of regular expression groups or hex string alternatives.
+const PATTERN_NESTING_MAX: u8 = 30;
+
+/// A part of a YARA file with the places that [`RuleSet`](super::RuleSet) rewrites.
+#[derive(Default)]
+pub(super) struct YaraItem {
+    pub(super) part: FilePart,
+    /// The name of a rule, or all of an import.
+    pub(super) name: Range<usize>,
+    /// The keyword `global`.
+    pub(super) global: Option<Range<usize>>,
+    pub(super) condition: Range<usize>,
+    /// Names and wildcards in the condition, with the positions of the rules that they stand for.
+    pub(super) references: Vec<(Range<usize>, Vec<usize>)>,
+    /// The variables and modules that it needs and a plain scanner lacks.
+    pub(super) externals: BTreeSet<String>,
+}
+
+impl YaraItem {
+    fn add_external(&mut self, name: &str) {
+        self.part.external.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
+        self.externals.insert(name.to_owned());
+    }
+}
+
+/// Names that a scanner may have given to something else than a rule.
+pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
+    MODULES.into_iter().chain(USUAL_VARIABLES).chain(OTHER_NAMES.split(' '))
+}
+
+/// Prepares a file for concatenation: closes an open comment, and replaces form feeds, which scanners reject.
+pub(super) fn joinable(text: &str) -> String {
+    let mut joinable = String::with_capacity(text.len());
+    for token in tokens(text, 0) {
+        match (token.kind, token.text.strip_prefix("/*")) {
+            (YaraTokenKind::Space, _) => {
+                joinable.extend(token.text.chars().map(|c| if c == '\u{c}' { ' ' } else { c }))
+            }
+            (YaraTokenKind::Comment, Some(inside)) if !inside.ends_with("*/") => joinable.extend([token.text, " */"]),
+            _ => joinable.push_str(token.text),
+        }
+    }
+    joinable
+}
+
+/// Replaces `character` with a space outside strings and comments.
+pub(super) fn with_spaces_for(character: &str, text: &str) -> String {
+    tokens(text, 0).map(|token| if token.text == character { " " } else { token.text }).collect()
+}
+
+/// Whether a text begins like a YARA file.
+pub(super) fn is_yara(text: &str) -> bool {
+    let mut code =
+        tokens(text, 0).filter(Token::is_code).skip_while(|token| ["private", "global"].contains(&token.text));
+    match (code.next().map(|token| token.text), code.next(), code.next()) {
+        (Some("import" | "include"), Some(name), _) => name.text.starts_with('"'),
+        (Some("rule"), Some(_), Some(next)) => ["{", ":"].contains(&next.text),
+        _ => false,
+    }
+}
+
+/// Whether a text has a YARA rule somewhere.
+pub(super) fn has_rule(text: &str) -> bool {
+    let begins_rule =
+        |line: &str| line.split_whitespace().find(|word| !["private", "global"].contains(word)) == Some("rule");
+    text.contains("condition") && text.contains('{') && text.lines().any(begins_rule)
+}
+
+/// The text before and after the first rule of a text.
+pub(super) fn comments_around(text: &str) -> String {
+    let code = extent::next_item(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
+    [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
+}
+
+/// Splits a file into parts, including invalid rules.
+pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
+    check_text(text, |c| c == '\0')?;
+
+    // The comments at the top of the file become a part of their own.
+    let comments = tokens(text, 0).take_while(|token| !token.is_code());
+    let mut start =
+        header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()));
+    let mut file =
+        YaraFileParser { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
+    if start > 0 {
+        file.items.push(YaraItem { part: FilePart::header(0..start), ..YaraItem::default() });
+    }
+
+    while let Some(extent) = extent::next_item(text, start) {
+        // A comment on the line of the closing brace is about this rule.
+        let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
+        let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
+        file.add(part, &extent).map_err(|fault| fault.in_file(text))?;
+
+        if file.items.len() > PARTS_MAX {
+            return Err(too_many("rules", PARTS_MAX));
+        }
+        if file.references > REFERENCES_MAX {
+            return Err(too_many("references between rules", REFERENCES_MAX));
+        }
+        start = end;
+    }
+
+    // Comments at the end of the file belong to the last rule.
+    if let Some(last) = file.items.last_mut() {
+        last.part.range.end = text.len();
+    }
+    file.finish()
+}
+
+/// The offset after the next line break outside comments, unless code comes before it.
+fn find_line_end(text: &str, start: usize) -> Option<usize> {
+    let before_code = tokens(text, start).take_while(|token| !token.is_code());
+    let mut gaps = before_code.filter(|token| token.kind == YaraTokenKind::Space);
+    gaps.find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1))
+}
+
+fn syntax_error(at: usize) -> RuleError {
+    RuleError::new(at, "invalid YARA: syntax error", CORRECT)
+}
+
+/// Reports a stray character that is hard to see in an editor, such as a typographic quote or a terminal escape code.
+fn foreign_character(text: &str, within: &Range<usize>) -> Option<RuleError> {
+    code(text, within).filter(|token| token.kind == YaraTokenKind::Mark).find_map(|token| {
+        let character = token.text.chars().find(|c| !c.is_ascii_graphic())?;
+        let cause =
+            format!("invalid YARA: the character U+{:04X} is outside strings and comments", u32::from(character));
+        Some(RuleError::new(token.start, cause, "remove it, or replace it with its ASCII form"))
+    })
+}
+
+struct YaraFileParser<'t> {
+    text: &'t str,
+    items: Vec<YaraItem>,
+    /// Indices into `items`, by name.
+    rules: BTreeMap<String, usize>,
+    imports: BTreeMap<String, usize>,
+    references: usize,
+}
+
+impl<'t> YaraFileParser<'t> {
+    /// Adds the rule or import at `extent` to the file's items.
+    ///
+    /// A rule's error is recorded in its item. An error outside a rule fails the whole file, since it could affect
+    /// any rule.
+    fn add(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+        let Some(name) = extent.name else {
+            return if extent.is_directive { self.directive(part, extent) } else { self.add_stray_code(&part, extent) };
+        };
+
+        let part = FilePart { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
+        let mut item = YaraItem { part, name: name.range(), global: extent.global.clone(), ..YaraItem::default() };
+        if let Err(fault) = self.rule(&mut item, extent) {
+            let part = &mut item.part;
+            part.fault = Some(foreign_character(self.text, &extent.code).unwrap_or(fault));
+            part.external = None;
+            add_literals(part, self.text, &extent.code);
+            // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
+            if !extent.is_closed {
+                part.body.start = part.body.end;
+            }
+        }
+
+        self.rules.entry(name.text.to_owned()).or_insert(self.items.len());
+        self.items.push(item);
+        Ok(())
+    }
+
+    /// Adds code outside any rule to the invalid rule before it, which a stray `}` ended early. Fails if there is none.
+    fn add_stray_code(&mut self, part: &FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+        let Some(previous) = self.items.last_mut().filter(|last| last.part.fault.is_some()) else {
+            return Err(foreign_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start)));
+        };
+
+        previous.part.range.end = part.range.end;
+        previous.part.body = part.range.end..part.range.end;
+        add_literals(&mut previous.part, self.text, &extent.code);
+        Ok(())
+    }
+
+    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleError> {
+        check_rule_size(code)?;
+        // The parser counts each bracket twice.
+        let limits = Params::default()
+            .expression_recursion_limit(2 * NESTING_MAX + 2)
+            .string_recursion_limit(PATTERN_NESTING_MAX);
+        let source = masked(self.text, code, condition);
+        let mut parsed = boreal_parser::parse_with_params(&source, limits).map_err(|error| {
+            let diagnostic = error.to_diagnostic();
+            let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
+            RuleError::new(code.start + offset, format!("invalid YARA: {}", diagnostic.message), CORRECT)
+        })?;
+
+        match parsed.components.pop() {
+            Some(component) if parsed.components.is_empty() => Ok(component),
+            _ => Err(syntax_error(code.start)),
+        }
+    }
+
+    fn directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+        let YaraFileComponent::Import(import) = self.parse(&extent.code, &[])? else {
+            let hint = "publish the included files themselves, or paste their rules in";
+            let cause = "`include` names a file that other hubs do not have";
+            return Err(RuleError::new(extent.code.start, cause, hint));
+        };
+        // YARA-X rejects escapes in an import.
+        if code(self.text, &extent.code).any(|token| token.text.contains('\\')) {
+            return Err(syntax_error(extent.code.start));
+        }
+        self.imports.entry(import.name.clone()).or_insert(self.items.len());
+
+        let mut externals = BTreeSet::new();
+        if !MODULES.contains(&import.name.as_str()) {
+            externals.insert(import.name.clone());
+        }
+        let name = part.body.clone();
+        let part = FilePart { kind: PartKind::Import, name: import.name, ..part };
+        self.items.push(YaraItem { part, name, externals, ..YaraItem::default() });
+        Ok(())
+    }
+
+    /// Parses and lints one YARA rule, and fills in its item.
+    fn rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+        check_rule_size(&extent.code)?;
+        let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
+
+        // The limits are only effective if the parser and our tokeniser agree on where strings end.
+        if let Some(open) = code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n'))
+        {
+            return Err(RuleError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
+        }
+
+        // Bound the condition's complexity before the recursive parser sees it.
+        let condition = tokens_after_condition_keyword(&code);
+        extent::check_condition(condition)?;
+        let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
+            return Err(syntax_error(extent.code.start));
+        };
+        describe(&mut item.part, &rule);
+        self.check_rule_name(&rule, item.name.start)?;
+
+        let condition = condition.split_last().map_or(&[][..], |(_closing_brace, condition)| condition);
+        let start = condition.first().map_or(0, |first| first.start);
+        let end = condition.last().map_or(0, |last| last.range().end);
+        item.condition = start..end;
+        strings::check_references(&rule.variables, extent.code.start, condition)?;
+        self.resolve(item, condition)?;
+
+        // A rule that does not compile everywhere is still shared, but is left out of rule sets.
+        if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
+            item.part.set_unloadable(fault.shifted(extent.code.start));
+        }
+        Ok(())
+    }
+
+    fn check_rule_name(&self, rule: &Rule, offset: usize) -> Result<(), RuleError> {
+        if rule.name.len() > NAME_BYTES_MAX {
+            let cause = format!("the rule's name has more than {NAME_BYTES_MAX} characters");
+            return Err(RuleError::new(offset, cause, "shorten it"));
+        }
+        if self.rules.contains_key(&rule.name) {
+            let cause = format!("there are two rules named `{}`", rule.name);
+            return Err(RuleError::new(offset, cause, "rename one"));
+        }
+        Ok(())
+    }
+
+    /// Whether both YARA and YARA-X compile a rule whose names are resolved.
+    fn check_compiles(
+        &self,
+        item: &YaraItem,
+        rule: &Rule,
+        code: &[Token<'_>],
+        within: &Range<usize>,
+    ) -> Result<(), RuleError> {
+        let source = self.text.get(within.clone()).unwrap_or_default();
+        lexical::check(rule, code, within.start)?;
+        strings::check(&rule.variables, source)?;
+
+        // A name in the condition is an earlier rule, an external variable or an imported module.
+        let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
+        let resolve = |at: usize, name: &str| {
+            if item.references.binary_search_by_key(&(within.start + at), |(range, _)| range.start).is_ok() {
+                Some(YaraType::Rule)
+            } else if item.externals.contains(name) {
+                Some(if USUAL_VARIABLES.contains(&name) { YaraType::Text } else { YaraType::Unknown })
+            } else {
+                let is_module = self.imports.get(name).is_some_and(|import| needs.contains(import));
+                is_module.then(|| YaraType::Member(name.to_owned()))
+            }
+        };
+        types::check(&rule.condition, source, &resolve)
+    }
+
+    /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
+    fn resolve(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
+        let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
+        let mut loop_variables = BTreeSet::new();
+        let mut modules = BTreeSet::new();
+
+        for (at, token) in condition.iter().enumerate() {
+            let name = token.text;
+            // The parser accepts a keyword where it expects a name.
+            if ["and", "or"].contains(&name) && ["", "(", "and", "or", "not"].contains(&text_at(at.wrapping_sub(1))) {
+                return Err(syntax_error(token.start));
+            }
+
+            let is_name = token.kind == YaraTokenKind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
+            if !is_name || text_at(at.wrapping_sub(1)) == "." || lexical::OPERATORS.split(' ').any(|word| word == name)
+            {
+                continue;
+            }
+
+            // `for x in` and `for key, value in` declare loop variables.
+            if text_at(at + 1) == "in" || (text_at(at + 1) == "," && text_at(at + 3) == "in") {
+                loop_variables.insert(name);
+            }
+            if loop_variables.contains(name) {
+                continue;
+            }
+
+            // A star at the end of a list item is a wildcard, as in `any of (apt_*)`, and not a multiplication.
+            let star = condition.get(at + 1).filter(|next| next.text == "*" && [",", ")"].contains(&text_at(at + 2)));
+            let rules = self.find_rules(name, star);
+            self.references += rules.len();
+
+            if self.references > REFERENCES_MAX {
+                break;
+            }
+
+            if star.is_none()
+                && let Some(import) = self.imports.get(name)
+            {
+                if modules.insert(name) {
+                    item.part.needs.push(*import);
+                    self.references += 1;
+                }
+                if !MODULES.contains(&name) {
+                    item.add_external(name);
+                }
+            } else if !rules.is_empty() {
+                item.part.needs.extend(&rules);
+                item.references.push((token.start..star.unwrap_or(token).range().end, rules));
+            } else if text_at(at + 1) == "." {
+                let cause = format!("module `{}` is not imported", printable(name));
+                return Err(RuleError::new(token.start, cause, "import it above the rule"));
+            } else {
+                item.add_external(name);
+            }
+        }
+        Ok(())
+    }
+
+    /// The positions of the earlier rules with this name or, if a star follows it, with this prefix.
+    fn find_rules(&self, name: &str, star: Option<&Token<'_>>) -> Vec<usize> {
+        let candidates = self.rules.range(name.to_owned()..);
+        let matching =
+            candidates.take_while(|(known, _)| *known == name || (star.is_some() && known.starts_with(name)));
+        matching.map(|(_, position)| *position).collect()
+    }
+
+    /// Makes every other rule depend on the file's global rules, then marks the rules that depend on an invalid one.
+    fn finish(mut self) -> Result<Vec<YaraItem>, IntakeError> {
+        let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
+        let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
+        if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
+            return Err(too_many("references between rules", REFERENCES_MAX));
+        }
+        for item in &mut self.items {
+            if item.part.kind == PartKind::Content && item.global.is_none() {
+                item.part.needs.extend(&globals);
+            }
+        }
+        propagate_rule_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
+        Ok(self.items)
+    }
+}
+
+fn tokens_after_condition_keyword<'c, 't>(code: &'c [Token<'t>]) -> &'c [Token<'t>] {
+    let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
+    keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default()
+}
+
+fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
+    tokens(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
+}
+
+/// Replaces underscores in the condition's names with `X`, because the parser would read `not_packed` as `not _packed`.
+fn masked(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
+    let follows_dot = std::iter::once(false).chain(condition.iter().map(|token| token.text == "."));
+    let names =
+        condition.iter().zip(follows_dot).filter(|(token, is_field)| token.kind == YaraTokenKind::Word && !is_field);
+    let mut masked = String::with_capacity(code.len());
+    let edits =
+        names.filter(|(token, _)| token.text.contains('_')).map(|(it, _)| (it.range(), it.text.replace('_', "X")));
+    splice(&mut masked, text, code.clone(), edits.collect());
+    masked
+}
+
+/// Reads the labels and values of a rule.
+fn describe(part: &mut FilePart, rule: &Rule) {
+    for field in &rule.metadatas {
+        let value = match &field.value {
+            MetadataValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            MetadataValue::Integer(number) => number.to_string(),
+            MetadataValue::Boolean(flag) => flag.to_string(),
+        };
+        part.add_field(&field.name, &value);
+        if matches!(field.value, MetadataValue::Bytes(_)) && value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            part.add_value(&value);
+        }
+    }
+
+    for tag in rule.tags.iter().filter(|tag| tag.tag.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tlp"))) {
+        part.add_field("tlp", &tag.tag);
+    }
+
+    for variable in &rule.variables {
+        if let VariableDeclarationValue::Bytes(bytes) = &variable.value {
+            part.add_value(&String::from_utf8_lossy(bytes));
+        }
+    }
+}
+
+/// Collects the string literals of an invalid rule. If it is restricted, less restricted rules may not repeat them.
+fn add_literals(part: &mut FilePart, text: &str, within: &Range<usize>) {
+    let mut before = [YaraTokenKind::Space; 2];
+    for token in code(text, within) {
+        if token.kind == YaraTokenKind::Literal && before == [YaraTokenKind::Pattern, YaraTokenKind::Mark] {
+            part.add_value(token.text.trim_matches('"'));
+        }
+        before = [before[1], token.kind];
+    }
+}

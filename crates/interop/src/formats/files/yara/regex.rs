@@ -1,0 +1,210 @@
+//! Checks a regular expression against both dialects. Our parser follows YARA's; YARA-X uses the `regex-syntax` crate.
+
+use boreal_parser::regex::{Node, Regex, RepetitionKind, RepetitionRange};
+use regex_syntax::ast::parse::ParserBuilder;
+use regex_syntax::hir::translate::TranslatorBuilder;
+
+use super::error::{ensure, refusal};
+use crate::formats::files::part::RuleError;
+
+/// The longest jump in YARA's regular expression bytecode.
+pub(super) const CODE_BYTES_MAX: usize = 32_000;
+/// YARA's limits on the branches of an expression, and on a count.
+const BRANCHES_MAX: usize = 128;
+const COUNT_MAX: u32 = 32_767;
+/// Maximum items after expanding repetitions, as YARA-X does.
+const EXPANDED_MAX: usize = 200_000;
+
+/// The compiled size of a regular expression or hex string.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CompiledSize {
+    /// Bytes of YARA's code, and of the longest part of it that a jump spans.
+    code: usize,
+    jump: usize,
+    branches: usize,
+    expanded: usize,
+}
+
+impl CompiledSize {
+    pub(super) const fn of_item(code: usize) -> Self {
+        Self { code, jump: 0, branches: 0, expanded: 1 }
+    }
+
+    pub(super) fn then(self, next: Self) -> Self {
+        Self {
+            code: self.code.saturating_add(next.code),
+            jump: self.jump.max(next.jump),
+            branches: self.branches.saturating_add(next.branches),
+            expanded: self.expanded.saturating_add(next.expanded),
+        }
+    }
+
+    pub(super) fn of_alternatives(alternatives: impl Iterator<Item = Self>) -> Self {
+        alternatives.reduce(|first, second| first.then(second).with_branch()).unwrap_or_default()
+    }
+
+    fn with_branch(self) -> Self {
+        let code = self.code.saturating_add(7);
+        Self { code, jump: code, branches: self.branches.saturating_add(1), ..self }
+    }
+
+    fn of(node: &Node) -> Self {
+        match node {
+            Node::Empty => Self::default(),
+            Node::Class(_) => Self::of_item(34),
+            Node::Char(_) => Self::of_item(8),
+            Node::Literal(_) | Node::Dot | Node::Assertion(_) => Self::of_item(2),
+            Node::Group(inner) => Self::of(inner),
+            Node::Concat(nodes) => nodes.iter().map(Self::of).fold(Self::default(), Self::then),
+            Node::Alternation(nodes) => Self::of_alternatives(nodes.iter().map(Self::of)),
+            Node::Repetition { node, kind: RepetitionKind::ZeroOrMore | RepetitionKind::OneOrMore, .. } => {
+                Self::of(node).with_branch()
+            }
+            Node::Repetition { node, kind, .. } => Self::from_counted_repetition(node, kind),
+        }
+    }
+
+    fn from_counted_repetition(node: &Node, kind: &RepetitionKind) -> Self {
+        let (least, most) = bounds(kind);
+        let once = Self::of(node);
+        let expanded = once.expanded.saturating_mul(most.unwrap_or(least).max(1) as usize);
+        if matches!(node, Node::Dot) {
+            return Self { expanded, ..Self::of_item(5) };
+        }
+
+        // YARA emits the item up to three times: before, inside and after the loop.
+        let most = most.unwrap_or(COUNT_MAX);
+        let mut total = Self::default();
+        for is_emitted in [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1] {
+            if is_emitted {
+                total = total.then(once);
+            }
+        }
+        if most > least {
+            total = total.with_branch();
+        }
+        Self { expanded, ..total }
+    }
+
+    pub(super) fn check(self, at: usize) -> Result<(), RuleError> {
+        if self.branches > BRANCHES_MAX {
+            let cause = format!("YARA allows at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
+            return Err(refusal(at, cause));
+        }
+        ensure(self.jump <= CODE_BYTES_MAX && self.expanded <= EXPANDED_MAX, at, "the pattern is too large")
+    }
+}
+
+/// Checks an expression in a condition. `source` is the text of the rule.
+pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleError> {
+    let at = regex.span.start;
+    let literal = source.get(regex.span.clone()).unwrap_or_default();
+    let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
+    check_yara_x_syntax(pattern, at + 1)?;
+
+    ensure(!any(&regex.ast, &is_unescaped_brace), at, "a literal `{` needs a backslash")?;
+    ensure(!any(&regex.ast, &begins_empty), at, "YARA rejects an empty group or an empty first alternative")?;
+    if any(&regex.ast, &has_excessive_count) {
+        return Err(refusal(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
+    }
+
+    let has_open_start = regex.dot_all && start(&regex.ast) == PatternStart::AnyLength;
+    ensure(!has_open_start, at, "YARA-X rejects an expression that begins with any number of any bytes")?;
+    CompiledSize::of(&regex.ast).check(at)
+}
+
+/// Parses a pattern with the library that YARA-X uses. `start` is its offset in the rule.
+fn check_yara_x_syntax(pattern: &str, start: usize) -> Result<(), RuleError> {
+    let syntax_error = |offset: usize, cause: String| {
+        refusal(start + offset, format!("YARA-X refuses the regular expression: {cause}"))
+    };
+    let parsed = ParserBuilder::new().empty_min_range(true).build().parse(pattern);
+    let tree = parsed.map_err(|error| syntax_error(error.span().start.offset, error.kind().to_string()))?;
+    let translated = TranslatorBuilder::new().unicode(false).utf8(false).build().translate(pattern, &tree);
+    translated.map_err(|error| syntax_error(error.span().start.offset, error.kind().to_string()))?;
+    Ok(())
+}
+
+fn is_unescaped_brace(node: &Node) -> bool {
+    matches!(node, Node::Literal(literal) if literal.byte == b'{' && literal.span.len() == 1)
+}
+
+fn begins_empty(node: &Node) -> bool {
+    match node {
+        Node::Group(inner) => matches!(**inner, Node::Empty),
+        Node::Alternation(nodes) => matches!(nodes.first(), Some(Node::Empty)),
+        _ => false,
+    }
+}
+
+fn has_excessive_count(node: &Node) -> bool {
+    let Node::Repetition { kind, .. } = node else { return false };
+    let (least, most) = bounds(kind);
+    most.unwrap_or(least) > COUNT_MAX
+}
+
+/// Checks an expression among the strings of a rule.
+pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), RuleError> {
+    check(regex, source)?;
+    let has = |wanted: bool| {
+        any(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
+    };
+    ensure(!(has(true) && has(false)), regex.span.start, "greedy and lazy quantifiers are mixed")?;
+    ensure(!matches_empty(&regex.ast), regex.span.start, "YARA-X rejects an expression that matches the empty string")
+}
+
+fn bounds(kind: &RepetitionKind) -> (u32, Option<u32>) {
+    match kind {
+        RepetitionKind::ZeroOrOne => (0, Some(1)),
+        RepetitionKind::ZeroOrMore => (0, None),
+        RepetitionKind::OneOrMore => (1, None),
+        RepetitionKind::Range(RepetitionRange::Exactly(count)) => (*count, Some(*count)),
+        RepetitionKind::Range(RepetitionRange::AtLeast(least)) => (*least, None),
+        RepetitionKind::Range(RepetitionRange::Bounded(least, most)) => (*least, Some(*most)),
+    }
+}
+
+fn any(node: &Node, holds: &dyn Fn(&Node) -> bool) -> bool {
+    holds(node)
+        || match node {
+            Node::Group(inner) | Node::Repetition { node: inner, .. } => any(inner, holds),
+            Node::Concat(nodes) | Node::Alternation(nodes) => nodes.iter().any(|inner| any(inner, holds)),
+            _ => false,
+        }
+}
+
+fn matches_empty(node: &Node) -> bool {
+    match node {
+        Node::Empty | Node::Assertion(_) => true,
+        // YARA-X reads these as assertions.
+        Node::Literal(literal) => literal.escaped && b"Az".contains(&literal.byte),
+        Node::Class(_) | Node::Dot | Node::Char(_) => false,
+        Node::Group(inner) => matches_empty(inner),
+        Node::Concat(nodes) => nodes.iter().all(matches_empty),
+        Node::Alternation(nodes) => nodes.iter().any(matches_empty),
+        Node::Repetition { node, kind, .. } => bounds(kind).0 == 0 || matches_empty(node),
+    }
+}
+
+/// What an expression can begin with.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum PatternStart {
+    Particular,
+    AnyByte,
+    AnyLength,
+}
+
+fn start(node: &Node) -> PatternStart {
+    let widest = match node {
+        Node::Dot => Some(PatternStart::AnyByte),
+        Node::Group(inner) => Some(start(inner)),
+        Node::Concat(nodes) => nodes.iter().map(start).take_while(|it| *it != PatternStart::Particular).max(),
+        Node::Alternation(nodes) => nodes.iter().map(start).max(),
+        Node::Repetition { node, kind, .. } => Some(match start(node) {
+            PatternStart::AnyByte if bounds(kind).1.is_none() => PatternStart::AnyLength,
+            other => other,
+        }),
+        _ => None,
+    };
+    widest.unwrap_or(PatternStart::Particular)
+}

@@ -1,0 +1,142 @@
+//! Checks the strings of a rule as YARA and YARA-X do when they compile it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use boreal_parser::hex_string::Token as HexToken;
+use boreal_parser::rule::{VariableDeclaration, VariableDeclarationValue, VariableModifiers};
+
+use super::error::{CORRECT, ensure, refusal};
+use super::regex::{self, CODE_BYTES_MAX, CompiledSize};
+use super::tokens::{Token, YaraTokenKind, tokens};
+use crate::formats::files::part::RuleError;
+use crate::values::labelling::printable;
+
+/// YARA's default limit on the strings of a rule.
+const STRINGS_MAX: usize = 10_000;
+
+pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleError> {
+    if strings.len() > STRINGS_MAX {
+        return Err(refusal(0, format!("the rule has more than {STRINGS_MAX} strings")));
+    }
+    strings.iter().try_for_each(|string| {
+        let at = string.span.start;
+        match &string.value {
+            VariableDeclarationValue::Bytes(bytes) => text(bytes.len(), &string.modifiers, at),
+            VariableDeclarationValue::Regex(pattern) => regex::check_string(pattern, source),
+            VariableDeclarationValue::HexString(hex) => {
+                jumps(source.get(string.span.clone()).unwrap_or_default()).map_err(|cause| refusal(at, cause))?;
+                hex_size(hex).check(at)
+            }
+        }
+    })
+}
+
+/// Refuses a string that is undefined, defined twice or never used, as scanners do. The rule begins at `start`.
+pub(super) fn check_references(
+    strings: &[VariableDeclaration],
+    start: usize,
+    condition: &[Token<'_>],
+) -> Result<(), RuleError> {
+    let defined = index_by_name(strings, start)?;
+    let mut unused = defined.clone();
+    let mut seen = BTreeSet::new();
+
+    for token in condition {
+        let name = match token.kind {
+            YaraTokenKind::Pattern => token.text.get(1..).unwrap_or_default(),
+            _ if token.text == "them" => "*",
+            _ => continue,
+        };
+        // A bare `$` refers to the current string of a loop.
+        if name.is_empty() || !seen.insert(name) {
+            continue;
+        }
+
+        let matching = find_matching_names(&defined, name);
+        if matching.is_empty() {
+            let cause = format!("`{}` names no string of the rule", printable(token.text));
+            return Err(RuleError::new(token.start, cause, CORRECT));
+        }
+        for used in matching {
+            unused.remove(used);
+        }
+    }
+
+    // A leading underscore allows a string to stay unused.
+    let Some((name, offset)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
+    Err(RuleError::new(offset, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
+}
+
+/// Maps the name of each string to its offset in the file. Only the empty name may repeat.
+fn index_by_name(strings: &[VariableDeclaration], start: usize) -> Result<BTreeMap<&str, usize>, RuleError> {
+    let mut offsets = BTreeMap::new();
+    for string in strings {
+        let offset = start + string.span.start;
+        if offsets.insert(string.name.as_str(), offset).is_some() && !string.name.is_empty() {
+            let cause = format!("there are two strings named `${}`", printable(&string.name));
+            return Err(RuleError::new(offset, cause, "rename one"));
+        }
+    }
+    Ok(offsets)
+}
+
+fn find_matching_names<'n>(defined: &BTreeMap<&'n str, usize>, pattern: &'n str) -> Vec<&'n str> {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => {
+            defined.range(prefix..).map(|(name, _)| *name).take_while(|name| name.starts_with(prefix)).collect()
+        }
+        None if defined.contains_key(pattern) => vec![pattern],
+        None => Vec::new(),
+    }
+}
+
+fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), RuleError> {
+    ensure(length > 0, at, "the string is empty")?;
+    let Some(base64) = &modifiers.base64 else { return Ok(()) };
+    ensure(length >= 3, at, "YARA-X needs at least 3 bytes for `base64`")?;
+
+    let is_usable = |alphabet: &[u8; 64]| {
+        let usable = alphabet.iter().filter(|byte| (b' '..=b'~').contains(*byte) && **byte != b'=');
+        usable.collect::<BTreeSet<_>>().len() == alphabet.len()
+    };
+    let cause = "YARA-X needs 64 different printable characters, without `=`, as a Base64 alphabet";
+    ensure(base64.alphabet.as_ref().is_none_or(is_usable), at, cause)?;
+
+    // YARA searches for three encodings of each form as one expression, with two bytes of code for each character.
+    let forms = |ascii: bool, wide: bool| usize::from(ascii || !wide) + 2 * usize::from(wide);
+    let code = 8 * (length + 3) * forms(modifiers.ascii, modifiers.wide) * forms(base64.ascii, base64.wide);
+    ensure(code <= CODE_BYTES_MAX, at, "the string is too long for `base64`")
+}
+
+/// Checks the jumps of a hex string in the source text, because the syntax tree does not keep their notation.
+fn jumps(declaration: &str) -> Result<(), &'static str> {
+    let code: Vec<Token<'_>> = tokens(declaration, 0).filter(Token::is_code).collect();
+    if code.windows(2).any(|pair| matches!(pair, [a, b] if is_jump_at_edge(a.text, b.text))) {
+        return Err("a hex string or an alternative begins or ends with a jump");
+    }
+
+    let mut total = 0u64;
+    for open in code.iter().filter(|token| token.text == "[") {
+        let bounds =
+            declaration.get(open.start + 1..).and_then(|rest| rest.split(']').next()).unwrap_or_default().trim();
+        if bounds.contains('/') || (bounds.starts_with('-') && bounds.len() > 1) {
+            return Err("a jump has a comment in it, or an upper bound without a lower one");
+        }
+        total += bounds.split('-').filter_map(|bound| bound.trim().parse::<u32>().ok()).max().map_or(0, u64::from);
+    }
+    if i32::try_from(total).is_ok() { Ok(()) } else { Err("the jumps are too long") }
+}
+
+fn is_jump_at_edge(first: &str, second: &str) -> bool {
+    matches!((first, second), ("{" | "(" | "|", "[") | ("]", "}" | ")" | "|"))
+}
+
+fn hex_size(hex: &[HexToken]) -> CompiledSize {
+    let size = |token: &HexToken| match token {
+        HexToken::Byte(_) | HexToken::NotByte(_) => CompiledSize::of_item(2),
+        HexToken::MaskedByte(..) | HexToken::NotMaskedByte(..) => CompiledSize::of_item(3),
+        HexToken::Jump(_) => CompiledSize::of_item(5),
+        HexToken::Alternatives(all) => CompiledSize::of_alternatives(all.iter().map(|one| hex_size(one))),
+    };
+    hex.iter().map(size).fold(CompiledSize::default(), CompiledSize::then)
+}

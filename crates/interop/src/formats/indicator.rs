@@ -1,0 +1,312 @@
+//! The indicators of an object in any format, read by the roles of its fields.
+
+mod plain_search;
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::formats::format::INTELMQ_MEDIA_TYPE;
+use crate::formats::misp::server::{Fields, is_true};
+use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
+use crate::values::fields::{by_key, seconds, text};
+use crate::values::observable::{Host, Observable, stated};
+use crate::values::timestamps::{in_seconds, timestamp};
+
+pub use plain_search::plain_matches;
+
+/// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.
+pub const RULE_TYPES: [&str; 4] = ["yara", "sigma", "snort", "suricata"];
+
+const FIRST_SEEN: [&str; 2] = ["first_seen", "time.source"];
+const VALID_UNTIL: [&str; 2] = ["valid_until", "extra.valid_until"];
+/// `time.observation` comes last: it is when a collector fetched the feed, however old the event is.
+const LAST_SEEN: [&str; 4] = ["last_seen", "extra.last_seen", "time.source", "time.observation"];
+
+/// One value, or one detection rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Indicator {
+    /// The unit's UUID, or else one derived from the object, type and value.
+    pub uuid: ObjectUuid,
+    /// The MISP attribute type, taken from the unit or inferred from the value.
+    pub type_name: String,
+    /// The value as its author wrote it.
+    pub value: String,
+    /// The canonical observables in the value: both halves of `domain|ip`, but not a URL's host. Empty for rules and text.
+    pub observables: Vec<Observable>,
+    /// The marking of the indicator's unit.
+    pub marking: Marking,
+    /// Whether detection systems should act on it. Never on a victim or bystander.
+    pub to_detect: bool,
+    /// When it was last changed, in POSIX seconds; by default the version of the object.
+    pub modified: u64,
+    /// When it was first seen, or becomes valid.
+    pub first_seen: Option<u64>,
+    /// When it was last seen.
+    pub last_seen: Option<u64>,
+    /// When it stops being valid: a field with the key `valid_until`, or IntelMQ's `extra.valid_until`.
+    pub valid_until: Option<u64>,
+    /// The author's comment.
+    pub comment: Option<String>,
+}
+
+/// The indicators of a view, in the order of its units. Deleted ones and those shown only in a generalised form are skipped.
+pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl Iterator<Item = Indicator> + 'v {
+    located_indicators(schema, view).map(|(_, _, indicator)| indicator)
+}
+
+/// [`indicators`], each after the index of its unit and that of the enclosing unit whose times it inherits.
+pub fn located_indicators<'v>(
+    schema: &'v dyn Schema,
+    view: &'v VerifiedView,
+) -> impl Iterator<Item = (usize, Option<usize>, Indicator)> + 'v {
+    let media_type = view.share().media_type.as_str();
+    let is_misp = media_type == MISP_MEDIA_TYPE;
+    let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
+
+    // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
+    let mut enclosing = HashMap::<PathStep, (usize, IndicatorTimes)>::new();
+    view.units().iter().enumerate().filter_map(move |(number, unit)| {
+        let indicator = of_unit(schema, view, &unit);
+        let place = if is_misp || is_intelmq { place_of(&unit) } else { None };
+        let Some(place) = place else { return Some((number, None, indicator?)) };
+
+        let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
+        if is_enclosing {
+            enclosing.insert(place.clone(), (number, IndicatorTimes::of(&unit)));
+            return Some((number, None, indicator?));
+        }
+
+        match enclosing.get(place) {
+            Some(&(parent, times)) => Some((number, Some(parent), times.complete(indicator?))),
+            None => Some((number, None, indicator?)),
+        }
+    })
+}
+
+/// The MISP object or IntelMQ event that a unit is, or is in.
+fn place_of(unit: &Unit) -> Option<&PathStep> {
+    let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if matches!(key.as_str(), "Object" | "events"));
+    unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
+}
+
+/// The times that a unit states under the keys of MISP and IntelMQ.
+#[derive(Clone, Copy, Default)]
+struct IndicatorTimes {
+    first_seen: Option<u64>,
+    last_seen: Option<u64>,
+    valid_until: Option<u64>,
+}
+
+impl IndicatorTimes {
+    fn of(unit: &Unit) -> Self {
+        let last_seen = time_under(unit, &LAST_SEEN);
+        // Some feeds give the time of their export as `time.source`.
+        let first_seen = time_under(unit, &FIRST_SEEN).map(|first| last_seen.map_or(first, |last| first.min(last)));
+        Self { first_seen, last_seen, valid_until: time_under(unit, &VALID_UNTIL) }
+    }
+
+    /// Fills in what an indicator does not state itself.
+    fn complete(self, indicator: Indicator) -> Indicator {
+        Indicator {
+            first_seen: indicator.first_seen.or(self.first_seen),
+            last_seen: indicator.last_seen.or(self.last_seen),
+            valid_until: indicator.valid_until.or(self.valid_until),
+            ..indicator
+        }
+    }
+}
+
+/// The time under the first of these keys that has one.
+fn time_under(unit: &Unit, names: &[&str]) -> Option<u64> {
+    names.iter().find_map(|name| seconds(&text(by_key(unit, name)?)?))
+}
+
+impl Indicator {
+    /// Reads an attribute of a served MISP event. The result has the default marking, not the attribute's.
+    pub fn of_misp_attribute(object: Option<&Fields>, attribute: &Fields) -> Option<Self> {
+        let text = |key: &str| attribute.get(key).and_then(Value::as_str);
+        let time = |key: &str| attribute.get(key).and_then(timestamp).or_else(|| timestamp(object?.get(key)?));
+        let type_name = text("type")?;
+        let value = text("value")?;
+        Some(Self {
+            uuid: ObjectUuid::parse_hyphenated(text("uuid")?).ok()?,
+            type_name: type_name.to_owned(),
+            value: value.to_owned(),
+            observables: observables_of(type_name, MispSchema::type_named(type_name), value),
+            marking: Marking::unlabelled(),
+            to_detect: is_true(attribute.get("to_ids")),
+            modified: time("timestamp").unwrap_or_default(),
+            first_seen: time("first_seen"),
+            last_seen: time("last_seen"),
+            valid_until: time("valid_until"),
+            comment: text("comment").filter(|comment| !comment.is_empty()).map(str::to_owned),
+        })
+    }
+}
+
+pub(crate) fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
+    let mut observables = if RULE_TYPES.contains(&type_name) { Vec::new() } else { stated(value_type, value) };
+    observables.retain(|observable| match observable {
+        Observable::Text(_) => false,
+        Observable::Domain(_) | Observable::Service(Host::Domain(_), _) => can_name_host(type_name, value_type.kind),
+        _ => true,
+    });
+    observables
+}
+
+/// Whether a value of this type can be a domain. The attachment `invoice.zip` and the app `com.example.app` only look like one.
+fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
+    use ValueKind::{HostName, IpAddress, Link, Mailbox, TargetMailbox, Text};
+    matches!(kind, HostName | IpAddress | Link | Mailbox | TargetMailbox | Text)
+        || matches!(type_name, "domain" | "domain|ip" | "url" | "uri" | "pattern-in-traffic" | "target-external")
+        // An unknown type says nothing about its values.
+        || default_category(type_name).is_none()
+}
+
+/// Reads a unit as an indicator, if it is one.
+pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
+    let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
+    let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
+    if !(is_rule || has_indicator_role) || schema.is_deleted(unit) {
+        return None;
+    }
+
+    // Look up each field's roles only once, since an export handles millions of units.
+    let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
+    let fields: Vec<_> = fields.map(|field| (schema.roles(unit, field), field)).collect();
+    let first_text = |role| fields.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field));
+
+    // A detection rule may have only a body, which then is its value.
+    let exact_value = schema.value(unit).filter(|field| field.coarser_of().is_none());
+    let value = match exact_value.and_then(text) {
+        Some(value) => value.into_owned(),
+        None if is_rule => first_text(FieldRoles::BODY)?.into_owned(),
+        None => return None,
+    };
+
+    // Indicators use MISP's type names. For any other type, infer one from the value.
+    let is_misp_type = default_category(&unit.type_name).is_some();
+    let value_type = if is_misp_type {
+        MispSchema::type_named(&unit.type_name)
+    } else {
+        schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other))
+    };
+    let observables = observables_of(&unit.type_name, value_type, &value);
+    let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
+
+    let first_time = |role| first_text(role).and_then(|text| seconds(&text));
+    let share = view.share();
+    let IndicatorTimes { first_seen, last_seen, valid_until } = if share.media_type == INTELMQ_MEDIA_TYPE {
+        IndicatorTimes::of(unit)
+    } else {
+        IndicatorTimes {
+            first_seen: first_time(FieldRoles::FIRST_SEEN),
+            last_seen: first_time(FieldRoles::LAST_SEEN),
+            valid_until: time_under(unit, &VALID_UNTIL),
+        }
+    };
+
+    // Detection systems must never act on a victim or bystander.
+    let is_protected = matches!(unit.marking.identifier_role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
+    Some(Indicator {
+        uuid: unit.uuid.unwrap_or_else(|| derived_uuid(&share.uuid, &format!("{type_name} {value}"))),
+        type_name: type_name.to_owned(),
+        value,
+        observables,
+        marking: unit.marking.clone(),
+        to_detect: (!has_indicator_role || schema.is_for_detection(unit)) && !is_protected,
+        modified: first_time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
+        first_seen,
+        last_seen,
+        valid_until,
+        comment: first_text(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
+    })
+}
+
+/// Derives a UUID for an item that has none. It can confirm a guess of `name`, so never show it without `name`.
+pub(crate) fn derived_uuid(around: &ObjectUuid, name: &str) -> ObjectUuid {
+    ObjectUuid(Uuid::new_v5(&Uuid::from_bytes(around.0), name.as_bytes()).into_bytes())
+}
+
+/// The MISP attribute type for an observable about which nothing else is known.
+pub fn misp_type(observable: &Observable) -> &'static str {
+    match observable {
+        Observable::Address(_) | Observable::Network(_) => "ip-dst",
+        Observable::Service(Host::Address(_), _) => "ip-dst|port",
+        Observable::Service(..) => "hostname|port",
+        Observable::Domain(_) => "domain",
+        Observable::Url(_) => "url",
+        Observable::Digest(digest) => digest.misp_type(),
+        Observable::FuzzyHash(_) => "ssdeep",
+        Observable::Mailbox(_) => "email",
+        Observable::FileName(_) => "filename",
+        Observable::AutonomousSystem(_) => "AS",
+        Observable::Vulnerability(_) => "vulnerability",
+        Observable::Text(_) => "text",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::attribute_tree::AttributeSeed;
+    use cresset_protocol::object::marking::Tlp;
+    use cresset_protocol::suite::Suite;
+    use serde_json::json;
+
+    use super::*;
+    use crate::Format;
+    use crate::formats::misp::MispFormat;
+
+    #[test]
+    fn indicators_have_their_type_marking_and_time() {
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "x", "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [
+                { "type": "domain|ip", "value": "Evil[.]example|192.0.2.1", "timestamp": "1780000000" },
+                { "type": "own-type", "value": "https://evil.example/a", "to_ids": false, "Tag": [{ "name": "tlp:red" }] },
+                { "type": "target-machine", "value": "192.0.2.2", "to_ids": true },
+                { "type": "ip-dst", "value": "192.0.2.3", "deleted": true },
+            ],
+        }});
+        let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
+        let found: Vec<_> = indicators(&MispSchema, &view).collect();
+        let facts = found.iter().map(|it| (it.type_name.as_str(), it.marking.tlp, it.to_detect, it.modified));
+        let expected = [
+            ("domain|ip", Tlp::Green, true, 1_780_000_000),
+            ("url", Tlp::Red, false, 1_790_000_000),
+            ("target-machine", Tlp::Green, false, 1_790_000_000),
+        ];
+        assert_eq!(Vec::from_iter(facts), expected);
+        let observables = |at: usize| Vec::from_iter(found[at].observables.iter().map(Observable::to_string));
+        assert_eq!(observables(0), ["evil.example", "192.0.2.1"]);
+        assert_eq!(observables(1), ["https://evil.example/a"]);
+    }
+
+    fn times(format: &dyn Format, document: &Value) -> Vec<[Option<u64>; 2]> {
+        let object = format.parse(document.to_string().as_bytes()).unwrap();
+        let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
+        indicators(format.schema(), &view).map(|it| [it.last_seen, it.valid_until]).collect()
+    }
+
+    #[test]
+    fn attributes_have_the_times_of_their_object() {
+        let attributes = json!([
+            { "type": "ip-dst", "value": "192.0.2.1" },
+            { "type": "ip-dst", "value": "192.0.2.2", "last_seen": "1970-01-03T00:00:00Z", "valid_until": "1970-01-04T00:00:00Z" },
+        ]);
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "x",
+            "Object": [{ "name": "ip-port", "Attribute": attributes, "last_seen": "1970-01-02T00:00:00Z" }],
+        }});
+        assert_eq!(times(&MispFormat, &event), [[Some(86_400), None], [Some(172_800), Some(259_200)]]);
+    }
+}

@@ -1,0 +1,129 @@
+//! Runs simple searches on the units of a MISP event. Rendering the event as JSON first would be most of the cost of a list of values.
+
+use std::collections::HashMap;
+
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::MispSchema;
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::Value;
+
+use super::{Indicator, observables_of};
+use crate::formats::misp::default_category;
+use crate::formats::misp::server::{SearchCriteria, is_true};
+use crate::values::fields::text;
+use crate::values::timestamps::{in_seconds, timestamp};
+
+/// The fields of an attribute or object that a list of values depends on.
+#[derive(Default)]
+struct ListedFields {
+    type_name: Option<String>,
+    value: Option<String>,
+    to_ids: bool,
+    is_deleted: bool,
+    modified: Option<u64>,
+    first_seen: Option<u64>,
+    last_seen: Option<u64>,
+    valid_until: Option<u64>,
+}
+
+/// The matching attributes of a [plain](SearchCriteria::is_plain_for) search in a MISP event, in the order in which they are served, without
+/// comments and markings. `None` if serving would rewrite one of them, so that the caller has to render the event.
+pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<Vec<Indicator>> {
+    let mut objects = HashMap::<PathStep, (usize, ListedFields)>::new();
+    let no_object = (0, ListedFields::default());
+    let marking = Marking::unlabelled();
+    let mut matches = Vec::new();
+
+    for unit in view.units().iter() {
+        let Some((object, depth)) = place_of(&unit) else { continue };
+        let fields = ListedFields::of(&unit, depth)?;
+
+        // Remember each MISP object, because its attributes inherit its times and its deletion.
+        if unit.kind == UnitKind::Object {
+            let rank = objects.len() + 1;
+            objects.insert(object?.clone(), (rank, fields));
+            continue;
+        }
+
+        let (rank, object_fields) = match object {
+            Some(step) => objects.get(step)?,
+            None => &no_object,
+        };
+        let type_name = fields.type_name.filter(|name| default_category(name).is_some() && name != "datetime")?;
+        let value = fields.value?;
+        if !criteria.accept_plain(&type_name, fields.to_ids, fields.is_deleted || object_fields.is_deleted) {
+            continue;
+        }
+
+        let indicator = Indicator {
+            uuid: unit.uuid?,
+            observables: observables_of(&type_name, MispSchema::type_named(&type_name), &value),
+            type_name,
+            value,
+            marking: marking.clone(),
+            to_detect: fields.to_ids,
+            modified: fields.modified.unwrap_or_else(|| in_seconds(view.share().version.0)),
+            first_seen: fields.first_seen.or(object_fields.first_seen),
+            last_seen: fields.last_seen.or(object_fields.last_seen),
+            valid_until: fields.valid_until.or(object_fields.valid_until),
+            comment: None,
+        };
+        matches.push((*rank, indicator));
+    }
+
+    // The event's own attributes (rank 0) are served first, then those of each object in turn.
+    matches.sort_by_key(|(rank, _)| *rank);
+    Some(matches.into_iter().map(|(_, indicator)| indicator).collect())
+}
+
+/// For a unit with fields of a served attribute or object: the object that it is or is in, and the path length of that element.
+fn place_of(unit: &Unit) -> Option<(Option<&PathStep>, usize)> {
+    use PathStep::Key;
+    let path = unit.attributes.first()?.path.as_slice();
+    let wrapper = usize::from(matches!(path.first(), Some(Key(key)) if key == "Event"));
+    let (object, depth) = match path.get(wrapper..)? {
+        [Key(list), _, _, ..] if list == "Attribute" => (None, 2),
+        [Key(outer), object, Key(list), _, _, ..] if outer == "Object" && list == "Attribute" => (Some(object), 4),
+        [Key(list), object, _, ..] if list == "Object" => (Some(object), 2),
+        _ => return None,
+    };
+    // Tags, notes and restricted comments do not matter. Any other field with a unit of its own might.
+    let is_field = matches!(path.get(wrapper + depth..), Some([Key(key)]) if key != "comment");
+    (is_field || matches!(unit.kind, UnitKind::Attribute | UnitKind::Object)).then_some((object, wrapper + depth))
+}
+
+impl ListedFields {
+    /// Reads the fields of the element whose path has `depth` steps.
+    /// Returns `None` if a field is shown only in a generalised form, or if the type or value is not a string.
+    fn of(unit: &Unit, depth: usize) -> Option<Self> {
+        let mut fields = Self::default();
+        let mut last_exact_path: &[PathStep] = &[];
+
+        for field in &unit.attributes {
+            // Generalised forms follow their exact value. If that is missing, it was withheld.
+            match field.coarser_of() {
+                Some((path, _)) if path != last_exact_path => return None,
+                Some(_) => continue,
+                None => last_exact_path = &field.path,
+            }
+
+            let Some([PathStep::Key(key)]) = field.path.get(depth..) else { continue };
+            let json = || serde_json::from_str::<Value>(&field.value).unwrap_or_default();
+            let string = || if field.value.starts_with('"') { text(field) } else { None };
+            match key.as_str() {
+                "type" => fields.type_name = Some(string()?.into_owned()),
+                "value" => fields.value = Some(string()?.into_owned()),
+                "to_ids" => fields.to_ids = is_true(Some(&json())),
+                "deleted" => fields.is_deleted = is_true(Some(&json())),
+                "timestamp" => fields.modified = timestamp(&json()),
+                "first_seen" => fields.first_seen = timestamp(&json()),
+                "last_seen" => fields.last_seen = timestamp(&json()),
+                "valid_until" => fields.valid_until = timestamp(&json()),
+                _ => {}
+            }
+        }
+
+        Some(fields)
+    }
+}

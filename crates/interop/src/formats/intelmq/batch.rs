@@ -1,0 +1,196 @@
+//! A batch of events from one feed, which is shared as one object (`protocol-spec/04-object.md`).
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{Country, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+
+use super::events::{Event, ObjectWriter, read_events};
+use super::labels::not_intelmq;
+use crate::formats::format::ParseError;
+use crate::formats::indicator::derived_uuid;
+use crate::formats::intake::IntakeError;
+use crate::values::json::Value;
+use crate::values::labelling::Label;
+
+/// Maximum number of events in a batch that this hub creates.
+pub const BATCH_EVENTS_MAX: usize = 10_000;
+/// A batch is closed once it reaches this size.
+pub const BATCH_BYTES_MAX: usize = 8 << 20;
+/// Maximum number of invalid events skipped in a file. More suggests that the file has another format.
+const SKIPPED_MAX: usize = 1_000;
+
+pub(super) const EVENTS: &str = "events";
+pub(super) const SKIPPED: &str = "skipped";
+const KEYS: [&str; 10] =
+    ["__type", "uuid", "timestamp", "title", "feed", "default_tlp", "notify", "tags", SKIPPED, EVENTS];
+
+/// The metadata of a batch of events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch {
+    /// The object UUID.
+    pub uuid: ObjectUuid,
+    /// Its version, in POSIX seconds.
+    pub timestamp: Option<u64>,
+    /// The `feed.name` of its events.
+    pub feed: Option<String>,
+    /// The label of events that have none.
+    pub default_tlp: Option<Tlp>,
+    /// For a victim notification, the victims' country. Only that country's hubs can receive the batch.
+    pub notify: Option<Country>,
+}
+
+impl Batch {
+    /// The title shown in object lists.
+    pub fn title(&self) -> String {
+        let subject = self.notify.map_or("IntelMQ events".to_owned(), |country| format!("Victims in {country}"));
+        self.feed.as_ref().map_or(subject.clone(), |feed| format!("{subject} from {feed}"))
+    }
+
+    /// Serialises the batch. `events` is a comma-separated list of JSON objects.
+    pub fn write(&self, events: &str) -> String {
+        self.write_with(events, None)
+    }
+
+    /// Serialises the batch with its `events`, and with `skipped`, a JSON array that lists the file's invalid
+    /// events.
+    pub(super) fn write_with(&self, events: &str, skipped: Option<&str>) -> String {
+        let mut document = ObjectWriter::default();
+        document.put_text("__type", "Batch");
+        document.put_text("uuid", &self.uuid.hyphenated());
+        if let Some(seconds) = self.timestamp {
+            document.put("timestamp", &seconds.to_string());
+        }
+        document.put_text("title", &self.title());
+        if let Some(feed) = &self.feed {
+            document.put_text("feed", feed);
+        }
+
+        if let Some(tlp) = self.default_tlp {
+            document.put_text("default_tlp", tlp.label().trim_start_matches("TLP:"));
+        }
+        if let Some(country) = self.notify {
+            document.put_text("notify", country.as_str());
+            // Recipients derive an object's kind from its tags.
+            document.put("tags", r#"["cresset:information=\"victim-notification\""]"#);
+        }
+
+        if let Some(skipped) = skipped {
+            document.put(SKIPPED, skipped);
+        }
+        document.put(EVENTS, &format!("[{events}]"));
+        document.finish()
+    }
+
+    pub(super) fn read<'v, 'a>(document: &'v Value<'a>) -> Result<(Self, &'v Value<'a>), ParseError> {
+        if !is_batch(document) || document.fields().any(|(key, _)| !KEYS.contains(&key)) {
+            return Err(not_intelmq("expected a batch without unknown fields"));
+        }
+
+        let events = document.get(EVENTS).filter(|events| events.is_array());
+        let colour = |text: &str| if let Label::Tlp(tlp) = Label::of_colour(text) { Some(tlp) } else { None };
+        let uuid = optional(document, "uuid", |text| ObjectUuid::parse_hyphenated(text).ok());
+        let batch = Self {
+            uuid: uuid.flatten().ok_or(ParseError::NoUuid("batch"))?,
+            timestamp: optional(document, "timestamp", |text| text.parse().ok())
+                .ok_or(not_intelmq("invalid `timestamp`"))?,
+            feed: optional(document, "feed", |text| Some(text.to_owned())).ok_or(not_intelmq("invalid `feed`"))?,
+            default_tlp: optional(document, "default_tlp", colour).ok_or(not_intelmq("invalid `default_tlp`"))?,
+            notify: optional(document, "notify", |text| Country::parse(text).ok())
+                .ok_or(not_intelmq("invalid `notify`"))?,
+        };
+        Ok((batch, events.ok_or(not_intelmq("`events` must be an array"))?))
+    }
+}
+
+/// `None` if the member is there but invalid.
+fn optional<T>(document: &Value<'_>, key: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<Option<T>> {
+    document.get(key).map_or(Some(None), |value| parse(&value.text_or_number()?).map(Some))
+}
+
+pub(super) fn is_batch(document: &Value<'_>) -> bool {
+    document.get("__type").is_some_and(|name| name.raw == "\"Batch\"")
+}
+
+pub(super) fn inside<'a>(array: &Value<'a>) -> &'a str {
+    array.raw.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or_default()
+}
+
+/// Groups a file's events into unversioned batches, one batch per line. The first batch lists the invalid events.
+pub(super) fn batches_of_file(text: &[u8], secret: &[u8; 32]) -> Result<String, IntakeError> {
+    let mut events = GroupedEvents::default();
+    read_events(text, |line, event| match event {
+        Ok(event) if event.is_served => {
+            events.skip_event(line, "this event was exported from a hub, so it is already shared".to_owned())
+        }
+        Ok(event) => events.add_event(event),
+        Err(cause) => events.skip_event(line, cause),
+    })?;
+
+    if events.feeds.is_empty() || events.skipped.len() > SKIPPED_MAX {
+        let cause = match events.skipped.first() {
+            Some((line, cause)) => format!("invalid IntelMQ event in line {line}: {cause}"),
+            None => "the file has no event".to_owned(),
+        };
+        return Err(IntakeError::new(cause, "publish events as IntelMQ's file output writes them"));
+    }
+
+    let namespace = ObjectUuid(secret.first_chunk().copied().unwrap_or_default());
+    Ok(events.write_batches(namespace))
+}
+
+/// The events of a file, by feed and batch.
+#[derive(Default)]
+struct GroupedEvents {
+    feeds: BTreeMap<Option<String>, Vec<EventList>>,
+    /// The line and the fault of each invalid event.
+    skipped: Vec<(usize, String)>,
+}
+
+/// The events of one batch.
+struct EventList {
+    count: usize,
+    /// JSON objects, separated by commas.
+    json: String,
+}
+
+impl GroupedEvents {
+    fn add_event(&mut self, event: Event) {
+        let lists = self.feeds.entry(event.feed).or_default();
+        match lists.last_mut() {
+            Some(list) if list.count < BATCH_EVENTS_MAX && list.json.len() < BATCH_BYTES_MAX => {
+                list.count += 1;
+                list.json.extend([",", &event.json]);
+            }
+            _ => lists.push(EventList { count: 1, json: event.json }),
+        }
+    }
+
+    fn skip_event(&mut self, line: usize, cause: String) {
+        // One entry beyond the limit shows that it was exceeded.
+        if self.skipped.len() <= SKIPPED_MAX {
+            self.skipped.push((line, cause));
+        }
+    }
+
+    fn write_batches(self, namespace: ObjectUuid) -> String {
+        let mut skipped = None;
+        if !self.skipped.is_empty() {
+            let entries = self.skipped.iter().map(|(line, cause)| json!({ "line": line, "cause": cause }));
+            skipped = Some(serde_json::Value::from_iter(entries).to_string());
+        }
+
+        let mut document = String::new();
+        for (feed, lists) in self.feeds {
+            // Chain the UUIDs, because two batches of a file can have identical events.
+            let mut uuid = namespace;
+            for events in lists {
+                uuid = derived_uuid(&uuid, &events.json);
+                let batch = Batch { uuid, timestamp: None, feed: feed.clone(), default_tlp: None, notify: None };
+                document.extend([batch.write_with(&events.json, skipped.take().as_deref()).as_str(), "\n"]);
+            }
+        }
+        document
+    }
+}

@@ -1,0 +1,235 @@
+//! IntelMQ as a [`Format`].
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::PathStep;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::batch::{Batch, EVENTS, SKIPPED, batches_of_file, inside, is_batch};
+use super::events::{ObjectWriter, check, invalid_json};
+use super::harmonization::TAGS;
+use super::labels::{is_intelmq, stated_by};
+use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
+use super::units::{EventLabeller, object_of};
+use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::formats::intake::{
+    Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
+};
+use crate::values::json::{self, Value, quoted};
+use crate::values::labelling::four_colours;
+
+/// Batches of IntelMQ events.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IntelMqFormat;
+
+impl Format for IntelMqFormat {
+    fn media_type(&self) -> &'static str {
+        INTELMQ_MEDIA_TYPE
+    }
+
+    fn transfer_scope(&self) -> TransferScope {
+        TransferScope::Anywhere
+    }
+
+    fn recognises(&self, sample: &FileSample<'_>) -> bool {
+        sample.object().is_some_and(is_intelmq)
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &IntelMqSchema
+    }
+
+    fn handles_unknown_fields(&self) -> bool {
+        true
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
+        json::parse_sequence(native)?.map(|batch| object_of(&batch?)).collect()
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        let mut document = json::rebuild(view.units())?;
+        let events = [PathStep::Key(EVENTS.into())];
+        if !document.contains(&events) {
+            document.insert(&events, "[]")?;
+        }
+        Ok(document.finish().unwrap_or_default())
+    }
+
+    fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
+        json::generalised_losses(view.units())
+    }
+
+    fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
+        if !starts_with_batch(&text) {
+            let document = batches_of_file(&text, hub.secret)?.into();
+            return Ok(NormalisedDocument { document, lacks_timestamp: true });
+        }
+
+        let mut lacks_timestamp = false;
+        each_batch(&text, |_, batch, events| {
+            lacks_timestamp |= batch.timestamp.is_none();
+            events.members().try_for_each(|event| check(&event).map_err(|cause| invalid(&text, &event, cause)))
+        })?;
+        Ok(NormalisedDocument { document: text, lacks_timestamp })
+    }
+
+    fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
+        let mut summaries = Vec::new();
+        each_batch(document, |whole, batch, events| {
+            let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
+            let uuid = Some(batch.uuid);
+            let label = label_of(&batch, events);
+            summaries.push(IntakeSummary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
+            Ok(())
+        })?;
+        Ok(summaries)
+    }
+
+    fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+        let mut amended = String::with_capacity(document.len());
+        let mut amendments = amendments.iter();
+        each_batch(&document, |whole, batch, events| {
+            let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
+            let default_tlp = batch.default_tlp.or(label);
+            let timestamp = timestamp.or(batch.timestamp);
+            let batch = Batch { default_tlp, timestamp, ..batch };
+            amended.extend([batch.write_with(inside(events), whole.get(SKIPPED).map(|list| list.raw)).as_str(), "\n"]);
+            Ok(())
+        })?;
+        Ok(amended.into())
+    }
+
+    /// Applies a publisher's correction to the events of a batch, and increments the batch's version.
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
+        let document = json::parse_large(native)?;
+        let (batch, events) = Batch::read(&document).map_err(|_| CorrectionError::Unsupported)?;
+        let timestamp = batch.timestamp.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?;
+
+        let (corrected, at_the_source) = match correction {
+            Correction::Label(tlp) => {
+                let corrected = label_unlabelled_events(events, *tlp)?;
+                (corrected, format!("set `tlp` to {}", four_colours(*tlp)))
+            }
+            Correction::Role { elements, role } => {
+                let tag = IdentifierRole::tag(*role).ok_or(CorrectionError::NoRole)?;
+                let corrected = tag_events(&batch, events, elements, tag)?;
+                (corrected, format!("set `classification.type`, or add `{tag}` to `{TAGS}`"))
+            }
+        };
+
+        let native = Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into();
+        Ok(CorrectedDocument { native, at_the_source })
+    }
+
+    fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
+        let by_digest = |batch: Value<'n>| (NATIVE.digest(&[batch.raw.as_bytes()]), batch.raw.as_bytes());
+        Ok(json::parse_sequence(native)?.map(|batch| batch.map(by_digest)).collect::<Result<_, _>>()?)
+    }
+}
+
+/// Whether a file begins with a batch, as opposed to bare events.
+fn starts_with_batch(text: &[u8]) -> bool {
+    // Parsing the start of a large array would mean parsing all of it.
+    if !text.trim_ascii_start().starts_with(b"{") {
+        return false;
+    }
+
+    let Ok(mut values) = json::parse_sequence(text) else { return false };
+    matches!(values.next(), Some(Ok(first)) if is_batch(&first))
+}
+
+/// Sets `tlp` in each event that has no readable label. Returns all events, separated by commas.
+fn label_unlabelled_events(events: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
+    let label = quoted(tlp.label().trim_start_matches("TLP:"));
+    let corrected = rewrite(events, |event| {
+        let has_label = stated_by(event, &mut Vec::new()).tlp.is_some();
+        Ok(if has_label { None } else { Some(("tlp", label.clone())) })
+    })?;
+    corrected.ok_or(CorrectionError::Labelled)
+}
+
+/// Adds `tag` to the events with these UUIDs. Returns all events, separated by commas.
+fn tag_events(
+    batch: &Batch,
+    events: &Value<'_>,
+    uuids: &BTreeSet<ObjectUuid>,
+    tag: &str,
+) -> Result<String, CorrectionError> {
+    // Events do not store their UUIDs, so derive them again as parsing did.
+    let mut labeller = EventLabeller::new(batch).map_err(|_| CorrectionError::Unsupported)?;
+    let corrected = rewrite(events, |event| {
+        let (uuid, _) = labeller.next(event).map_err(|_| CorrectionError::Unsupported)?;
+        Ok(if uuids.contains(&uuid) { Some((TAGS, with_tag(event, tag))) } else { None })
+    })?;
+    corrected.ok_or(CorrectionError::NoElement)
+}
+
+/// Calls `visit` with each batch's JSON value, metadata and events.
+fn each_batch(
+    text: &[u8],
+    mut visit: impl FnMut(&Value<'_>, Batch, &Value<'_>) -> Result<(), IntakeError>,
+) -> Result<(), IntakeError> {
+    for whole in json::parse_sequence(text).map_err(|error| invalid_json(text, error))? {
+        let whole = whole.map_err(|error| invalid_json(text, error))?;
+        let (batch, events) = Batch::read(&whole).map_err(|error| invalid(text, &whole, error.to_string()))?;
+        visit(&whole, batch, events)?;
+    }
+    Ok(())
+}
+
+fn invalid(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
+    let offset = json::offset_in(text, value.raw);
+    IntakeError::new(cause, "correct it there, or publish the events without their batch").at(text, offset)
+}
+
+/// The least restrictive label of the events, or `Absent` if any event has none, so that a label can be added.
+fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
+    let mut widest = None;
+    for event in events.members() {
+        let handling = stated_by(&event, &mut Vec::new());
+        if handling.held.is_some() {
+            continue;
+        }
+
+        let Some(tlp) = handling.tlp.or(batch.default_tlp) else { return StatedLabel::Absent };
+        if widest.is_none_or(|widest| tlp < widest) {
+            widest = Some(tlp);
+        }
+    }
+    widest.map_or(StatedLabel::Unreadable, StatedLabel::Tag)
+}
+
+/// Sets the field that `change` returns in each event, and joins the events with commas. `None` if nothing changed.
+fn rewrite(
+    events: &Value<'_>,
+    mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectionError>,
+) -> Result<Option<String>, CorrectionError> {
+    let mut written = Vec::new();
+    let mut is_changed = false;
+    for event in events.members() {
+        let Some((changed_key, json)) = change(&event)? else {
+            written.push(Cow::Borrowed(event.raw));
+            continue;
+        };
+
+        let mut writer = ObjectWriter::default();
+        let other_fields = event.fields().filter(|(key, _)| *key != changed_key);
+        other_fields.for_each(|(key, value)| writer.put(key, value.raw));
+        writer.put(changed_key, &json);
+        written.push(writer.finish().into());
+        is_changed = true;
+    }
+    Ok(is_changed.then(|| written.join(",")))
+}
+
+fn with_tag(event: &Value<'_>, tag: &str) -> String {
+    let tags = event.get(TAGS).into_iter().flat_map(Value::members).map(|known| known.raw.to_owned());
+    format!("[{}]", tags.chain([quoted(tag)]).collect::<Vec<_>>().join(","))
+}

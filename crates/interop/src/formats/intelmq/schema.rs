@@ -1,0 +1,149 @@
+//! What the fields of a batch and its events mean.
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
+
+use super::batch::EVENTS;
+use super::harmonization::{FieldType, HostRole, TAGS, TYPE};
+pub use crate::formats::format::INTELMQ_MEDIA_TYPE;
+use crate::values::fields::{seconds, text};
+
+/// Unit types for the event fields that stay in the country: `TARGET` with a target's address, `NATIONAL` without.
+pub(super) const TARGET: &str = "target-machine";
+pub(super) const NATIONAL: &str = "national-fields";
+const HASH_TYPES: [&str; 3] = ["md5", "sha1", "sha256"];
+
+pub(super) struct IntelMqSchema;
+
+impl Schema for IntelMqSchema {
+    fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
+        match (event_key(field), field.path.first()) {
+            (Some(key), _) if is_subject(unit, key) => FieldRoles::VALUE,
+            // Redaction must keep `valid_until`, or the indicator would never expire at the recipient.
+            (Some("extra.valid_until"), _) if is_time(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
+            (Some(key), _) => of_event_field(key),
+            (None, Some(PathStep::Key(key))) => of_batch_field(key),
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, unit: &Unit) -> Option<ValueType> {
+        Some(match unit.type_name.as_str() {
+            _ if unit.kind != UnitKind::Attribute => return None,
+            "event" => return None,
+            "account" => ValueType::of(ValueKind::Account),
+            TARGET => ValueType::of(ValueKind::IpAddress),
+            name => MispSchema::type_named(name),
+        })
+    }
+
+    fn is_for_detection(&self, unit: &Unit) -> bool {
+        let classification = unit.attributes.iter().find(|field| event_key(field) == Some(TYPE)).and_then(text);
+        let source = classification.and_then(|name| HostRole::of(&name));
+        // Only an event's own unit has a UUID. Its further names and addresses are context.
+        let is_context = unit.uuid.is_none() && !HASH_TYPES.contains(&unit.type_name.as_str());
+        self.unit_role(unit) == UnitRole::Indicator
+            && !is_context
+            && unit.marking.identifier_role.unwrap_or_default() == IdentifierRole::Attacker
+            && !matches!(source, Some(HostRole::Victim | HostRole::Informational))
+    }
+
+    fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
+        let Some(key) = event_key(field) else { return &[] };
+        match FieldType::of(key) {
+            None | Some(FieldType::Any) => field.path.get(2..).unwrap_or_default(),
+            Some(_) => &[],
+        }
+    }
+
+    fn field_name(&self, role: FieldRoles) -> Option<&'static str> {
+        let names = [(FieldRoles::FIRST_SEEN, "time.source"), (FieldRoles::LAST_SEEN, "time.observation")];
+        names.into_iter().find(|(named, _)| role.has(*named)).map(|(_, name)| name)
+    }
+}
+
+/// The key of a field within its event.
+pub(super) fn event_key(field: &Attribute) -> Option<&str> {
+    match field.path.as_slice() {
+        [PathStep::Key(list), _, PathStep::Key(key), ..] if list == EVENTS => Some(key),
+        _ => None,
+    }
+}
+
+/// Whether a field of an event holds one time and nothing else.
+fn is_time(field: &Attribute) -> bool {
+    field.path.len() == 3 && text(field).is_some_and(|text| seconds(&text).is_some())
+}
+
+pub(super) fn hash_type(key: &str) -> Option<&'static str> {
+    let name = key.strip_prefix("malware.hash.")?;
+    HASH_TYPES.into_iter().find(|known| *known == name)
+}
+
+fn is_subject(unit: &Unit, key: &str) -> bool {
+    let has_address = || {
+        let is_address =
+            |field: &Attribute| event_key(field) == Some("source.ip") && field.value.len() > "\"N/A\"".len();
+        unit.attributes.iter().any(is_address)
+    };
+    match (unit.type_name.as_str(), key) {
+        ("ip-src" | "ip-dst", "source.ip") => has_address(),
+        // If the event has an address, the network is only the route that covers it.
+        ("ip-src" | "ip-dst", "source.network") => !has_address(),
+        ("url", "source.url") | ("domain", "source.fqdn") | ("account", "source.account") => true,
+        (TARGET, "destination.ip") => true,
+        (type_name, key) => hash_type(key) == Some(type_name),
+    }
+}
+
+fn of_batch_field(key: &str) -> FieldRoles {
+    let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
+    match key {
+        "__type" | "default_tlp" | "notify" => structure,
+        "uuid" => structure | FieldRoles::REFERENCE,
+        "timestamp" => structure | FieldRoles::MODIFIED,
+        "title" => FieldRoles::TITLE | FieldRoles::ATTRIBUTION,
+        "feed" => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID,
+        "tags" => structure | FieldRoles::LABEL | FieldRoles::OBJECT_LABEL,
+        _ => FieldRoles::NONE,
+    }
+}
+
+/// The roles of an event's field, by its key (`group.name` or a bare name). The first matching arm wins.
+fn of_event_field(key: &str) -> FieldRoles {
+    let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
+    // Fields with arbitrary content are removed whenever policy strips free text, sources or times.
+    let anything = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME;
+    let time = FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
+
+    match key.split_once('.').unwrap_or(("", key)) {
+        _ if key == TAGS => structure | FieldRoles::LABEL,
+        ("extra", _) | ("", "output") => anything | FieldRoles::PROSE,
+        _ if FieldType::of(key).is_none() => FieldRoles::NONE,
+        ("", "raw") => anything | FieldRoles::ATTACHMENT,
+
+        // What kind of event it is.
+        ("", "__type" | "tlp") | ("classification", "type" | "taxonomy") | ("protocol", _) => structure,
+        ("malware", "name") => FieldRoles::STRUCTURE,
+        ("", "comment") | ("event_description", "text") => {
+            FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::COMMENT
+        }
+
+        // When it was seen, and by whom.
+        ("time", "source") => time | FieldRoles::FIRST_SEEN,
+        ("time", _) => time | FieldRoles::LAST_SEEN,
+        ("feed" | "misp", _) | ("", "rtir_id") => FieldRoles::ATTRIBUTION | FieldRoles::VOCABULARY | FieldRoles::PUBLIC,
+
+        // The hosts, accounts and files involved.
+        (
+            "source" | "destination",
+            "ip" | "fqdn" | "url" | "account" | "reverse_dns" | "local_ip" | "local_hostname",
+        )
+        | ("malware", "hash.md5" | "hash.sha1" | "hash.sha256") => FieldRoles::PLAIN | FieldRoles::PROSE,
+        ("source" | "destination", "urlpath") => FieldRoles::PLAIN,
+        // Ports, and what registries and location databases publish about an address.
+        ("source" | "destination", _) => FieldRoles::PLAIN | FieldRoles::PUBLIC,
+        _ => FieldRoles::PLAIN,
+    }
+}

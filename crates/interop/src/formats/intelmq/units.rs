@@ -1,0 +1,306 @@
+//! Cuts a batch into units: one for each event, and further ones for its parts that are handled differently.
+//!
+//! The keys of an event are flat, so a unit is a group of sibling fields rather than a subtree.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::limits::UNIT_ATTRIBUTES_MAX;
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Path, PathStep, Unit, UnitKind, path_bytes};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::units::Units;
+use uuid::Uuid;
+
+use super::batch::{Batch, EVENTS, SKIPPED};
+use super::events::{check, feed_of, victim_country};
+use super::harmonization::{FieldType, HostRole, TAGS, is_empty};
+use super::labels::{not_intelmq, stated_by};
+use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
+use crate::formats::format::{ParseError, ParsedObject, Warning, new_object, new_unit};
+use crate::values::json::{Kind, Value};
+use crate::values::labelling::{no_limits, printable};
+
+const WARNINGS_MAX: usize = 20;
+/// Maximum total size of an event's keys, counting a key once for each value below it.
+const KEY_BYTES_MAX: usize = 4 << 20;
+
+/// Fields below `extra` whose meaning is known. Feeds put anything into the others, such as the target of an attack.
+const SHARED_EXTRAS: [&str; 6] =
+    [TAGS, "extra.tags", "extra.first_seen", "extra.last_seen", "extra.valid_until", "extra.confidence"];
+
+pub(super) struct EventLabeller<'b> {
+    batch: &'b Batch,
+    /// A UUID namespace and event count per marking, so that withheld events leave no gaps in the numbering.
+    classes: BTreeMap<Marking, (Uuid, u32)>,
+    /// The marking that applies to all units of a victim notification.
+    notification: Option<Marking>,
+    pub(super) warnings: Vec<Warning>,
+}
+
+impl<'b> EventLabeller<'b> {
+    pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
+        // Policy never releases victim data, so a notification is marked TLP:AMBER and PAP:RED for one country instead.
+        let mut notification = None;
+        if let Some(country) = batch.notify {
+            let rules = HandlingRules {
+                pap: Pap::Red,
+                releasable_to: Some([country].into()),
+                ..HandlingRules::new(Tlp::Amber)
+            };
+            notification = Some(Marking::stated(rules)?);
+        }
+        Ok(Self { batch, classes: BTreeMap::new(), notification, warnings: Vec::new() })
+    }
+
+    /// Derives the UUID and the marking of the batch's next event.
+    pub(super) fn next(&mut self, event: &Value<'_>) -> Result<(ObjectUuid, Marking), ParseError> {
+        let mut handling = stated_by(event, &mut self.warnings);
+        self.warnings.dedup();
+        self.warnings.truncate(WARNINGS_MAX);
+        handling.tlp = handling.tlp.or(self.batch.default_tlp);
+
+        let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
+        let classified = if is_notified { IdentifierRole::Attacker } else { HostRole::of_event(event).role() };
+        let role = match handling.role {
+            Some(tagged) if classified == IdentifierRole::Unknown => tagged,
+            tagged => classified.max(tagged.unwrap_or(classified)),
+        };
+        handling.role = (role != IdentifierRole::Attacker).then_some(role);
+        let marking = self.restrict_if_notification(handling.marking()?);
+
+        let namespace = |marking: &Marking| Uuid::new_v5(&Uuid::from_bytes(self.batch.uuid.0), &codec::encode(marking));
+        let (namespace, count) = self.classes.entry(marking.clone()).or_insert_with_key(|it| (namespace(it), 0));
+        *count += 1;
+        Ok((ObjectUuid(Uuid::new_v5(namespace, &count.to_be_bytes()).into_bytes()), marking))
+    }
+
+    /// The container gets the least restrictive label of the events, because every recipient of an event needs it.
+    fn container(&self) -> Result<Marking, ParseError> {
+        let widest = self.classes.keys().map(|marking| (marking.tlp, !marking.tlp_is_default)).min();
+        let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
+        let pap = self.classes.keys().map(|marking| marking.pap).min().unwrap_or(Pap::Amber);
+        let marking = Marking::stated(HandlingRules { pap, tlp_is_default: !is_stated, ..HandlingRules::new(tlp) })?;
+        Ok(self.restrict_if_notification(marking))
+    }
+
+    fn restrict_if_notification(&self, marking: Marking) -> Marking {
+        match &self.notification {
+            Some(notification) => marking.merge(notification),
+            None => marking,
+        }
+    }
+}
+
+/// Converts a batch of IntelMQ events into an object, with marked units for the batch and for each event.
+pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
+    let (batch, events) = Batch::read(document)?;
+
+    let mut labeller = EventLabeller::new(&batch)?;
+    let mut units = Units::default();
+    let victim_marking =
+        Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
+    for event in events.members() {
+        check(&event).map_err(|_| not_intelmq("an event is invalid"))?;
+        // A batch must have one feed, because per-source defaults and limits apply to whole objects.
+        if feed_of(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
+            return Err(not_intelmq("an event's feed differs from the batch's `feed`"));
+        }
+
+        let (uuid, marking) = labeller.next(&event)?;
+        units.extend(units_of_event(&event, uuid, &marking, &victim_marking)?);
+    }
+
+    // The container is built last, because its marking depends on those of all events.
+    let marking = labeller.container()?;
+    let container = build_container(document, batch.uuid, &marking, &mut units)?;
+
+    let mut warnings = labeller.warnings;
+    if let Some(skipped) = document.get(SKIPPED) {
+        warnings.extend(skipped.members().map(|entry| skipped_event_warning(&entry)));
+    }
+    if batch.timestamp.is_none() {
+        warnings.push(Warning::NoVersion);
+    }
+
+    let (kind, source) = match batch.notify {
+        // A notification names no source, so that the feed's default TLP cannot relax its marking.
+        Some(_) => (ObjectKind::VictimNotification, None),
+        None => (ObjectKind::Intelligence, batch.feed.clone()),
+    };
+    let version = ObjectVersion(batch.timestamp.unwrap_or_default());
+    let object = CtiObject {
+        kind,
+        source,
+        ..new_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
+    };
+    Ok(ParsedObject { object, warnings })
+}
+
+/// Builds the unit with the batch's own fields. The batch's tags are appended to `units`.
+fn build_container(
+    document: &Value<'_>,
+    uuid: ObjectUuid,
+    marking: &Marking,
+    units: &mut Units,
+) -> Result<Unit, ParseError> {
+    let mut container = new_unit(UnitKind::Container, "batch", marking);
+    container.uuid = Some(uuid);
+
+    for (key, value) in document.fields().filter(|(key, _)| ![EVENTS, SKIPPED].contains(key)) {
+        let mut path = vec![PathStep::Key(key.into())];
+        match key {
+            "tags" => units.extend(tag_units(&mut path, value, marking)?),
+            _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
+        }
+    }
+    Ok(container)
+}
+
+fn skipped_event_warning(entry: &Value<'_>) -> Warning {
+    Warning::InvalidEvent {
+        line: entry.get("line").and_then(|line| line.raw.parse().ok()).unwrap_or_default(),
+        cause: printable(&entry.text_at("cause").unwrap_or_default()),
+    }
+}
+
+/// Splits an event into units. The main unit comes first, so that detector findings in it also restrict the others.
+fn units_of_event(
+    event: &Value<'_>,
+    uuid: ObjectUuid,
+    marking: &Marking,
+    victim_marking: &Marking,
+) -> Result<Vec<Unit>, ParseError> {
+    let source = HostRole::of_event(event);
+    let main_type = subject_type(event, source);
+
+    // Each field goes to the main unit, to the unit that stays in the country, or to a unit of its own.
+    let mut main_unit = new_unit(UnitKind::Attribute, main_type, marking);
+    main_unit.uuid = Some(uuid);
+    let mut national_unit = new_unit(UnitKind::Other, NATIONAL, marking);
+    let mut units = Vec::new();
+
+    let is_victim_data = marking.identifier_role == Some(IdentifierRole::Victim);
+    let mut path = vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)];
+    let mut key_bytes = 0;
+    for (key, value) in event.fields() {
+        path.push(PathStep::Key(key.into()));
+        if let Some(type_name) = type_of(key, source)
+            && type_name != main_type
+            && source != HostRole::Victim
+            && !is_empty(value)
+        {
+            // A separate indicator, so that a victim event naming the same server does not hold this value back.
+            let mut indicator = new_unit(UnitKind::Attribute, type_name, marking);
+            add_leaves(&mut indicator, &mut path, value, &mut key_bytes)?;
+            units.push(indicator);
+        } else if key == TAGS && value.members().next().is_some() {
+            units.extend(tag_units(&mut path, value, marking)?);
+        } else if !is_victim_data && is_national(key, source) {
+            if key == "destination.ip" && !is_empty(value) {
+                national_unit.kind = UnitKind::Attribute;
+                national_unit.type_name = TARGET.to_owned();
+            }
+            add_leaves(&mut national_unit, &mut path, value, &mut key_bytes)?;
+        } else {
+            add_leaves(&mut main_unit, &mut path, value, &mut key_bytes)?;
+        }
+        path.pop();
+    }
+
+    if !national_unit.attributes.is_empty() {
+        units.push(Unit { marking: marking.merge(victim_marking), ..national_unit });
+    }
+    if !main_unit.attributes.is_empty() {
+        units.insert(0, main_unit);
+    }
+    Ok(units)
+}
+
+/// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
+/// the feed URL (which may contain a key), and unknown fields. A victim event leaves only as a notification, which needs its
+/// details.
+fn is_national(key: &str, source: HostRole) -> bool {
+    let is_unknown_extra = key.starts_with("extra.") && !SHARED_EXTRAS.contains(&key);
+    let may_name_target = key.starts_with("destination.") || key == "event_description.target" || is_unknown_extra;
+    matches!(key, "raw" | "output" | "event_hash" | "feed.url")
+        || key.ends_with(".local_ip")
+        || key.ends_with(".local_hostname")
+        || (may_name_target && source != HostRole::Victim)
+        || FieldType::of(key).is_none()
+}
+
+/// The MISP type of a field that names the source or a file.
+fn type_of(key: &str, source: HostRole) -> Option<&'static str> {
+    match key {
+        "source.ip" if source.is_machine() => Some("ip-src"),
+        "source.ip" => Some("ip-dst"),
+        "source.fqdn" => Some("domain"),
+        "source.url" => Some("url"),
+        _ => hash_type(key),
+    }
+}
+
+/// The type of an event's main value. A URL's host and address are only context, because others may share them.
+fn subject_type(event: &Value<'_>, source: HostRole) -> &'static str {
+    const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
+    let keys = source.is_machine().then_some("source.ip").into_iter();
+    let mut keys =
+        keys.chain(["source.url", "source.fqdn", "source.ip", "source.network", "source.account"]).chain(HASHES);
+    match keys.find(|key| event.get(key).is_some_and(|value| !is_empty(value))) {
+        Some("source.account") => Some("account"),
+        Some("source.network") => type_of("source.ip", source),
+        key => key.and_then(|key| type_of(key, source)),
+    }
+    .unwrap_or("event")
+}
+
+fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec<Unit>, ParseError> {
+    let mut units = Vec::new();
+    let mut key_bytes = 0;
+    for (ordinal, tag) in (0..).zip(tags.members()) {
+        let mut unit = new_unit(UnitKind::Tag, "tag", marking);
+        path.push(PathStep::Ordinal(ordinal));
+        add_leaves(&mut unit, path, &tag, &mut key_bytes)?;
+        path.pop();
+        units.push(unit);
+    }
+    Ok(units)
+}
+
+/// Adds each scalar, empty object and empty array in `value` to `unit`, as an attribute with its full path.
+///
+/// `key_bytes` sums the sizes of these paths. Fails if that sum or the unit grows beyond its limit.
+fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &mut usize) -> Result<(), ParseError> {
+    let count_before = unit.attributes.len();
+    let leaf = match &value.kind {
+        Kind::Scalar => value.raw,
+        Kind::Object(members) => {
+            for (key, member) in members {
+                path.push(PathStep::Key(key.as_ref().into()));
+                add_leaves(unit, path, member, key_bytes)?;
+                path.pop();
+            }
+            "{}"
+        }
+        Kind::Array(_) | Kind::Long(_) => {
+            for (ordinal, member) in (0..).zip(value.members()) {
+                path.push(PathStep::Ordinal(ordinal));
+                add_leaves(unit, path, &member, key_bytes)?;
+                path.pop();
+            }
+            "[]"
+        }
+    };
+
+    // If nothing was added below this value, it is a leaf itself.
+    if unit.attributes.len() == count_before {
+        *key_bytes += path_bytes(path) as usize;
+        unit.attributes.push(Attribute { path: path.clone(), value: leaf.to_owned() });
+    }
+
+    if unit.attributes.len() > UNIT_ATTRIBUTES_MAX || *key_bytes > KEY_BYTES_MAX {
+        return Err(ParseError::Overfull);
+    }
+    Ok(())
+}

@@ -1,0 +1,35 @@
+//! Reads and writes the handling labels of every format.
+//!
+//! Neither direction relaxes a restriction. An element gets the strictest of its own and its ancestors' labels, and a suspicious
+//! label holds it for review as TLP:RED. What a target format cannot express becomes a stricter label or, failing that, a
+//! [`Loss`](crate::Loss).
+
+use crate::formats::format::ParseError;
+use crate::formats::{csaf, intelmq, misp, stix};
+use crate::values::iep;
+use crate::values::json;
+pub use crate::values::labelling::{MarkedDocument, MarkedElement, MarkingPart, WrittenLabels};
+
+pub use self::{MarkingPart as Part, WrittenLabels as Written}; // former names
+
+/// Reads the labels of a MISP (one result per event), STIX, CSAF, IntelMQ or IEP document.
+///
+/// # Errors
+/// Fails if the input is not strict JSON, or is in none of these formats.
+pub fn read_labels(native: &[u8]) -> Result<Vec<MarkedDocument>, ParseError> {
+    if native.trim_ascii_start().starts_with(b"<") {
+        return Err(ParseError::NotThisFormat { format: "JSON", reason: "it is XML" });
+    }
+    if intelmq::is_lines(native) {
+        return intelmq::read_lines(native).map(|one| vec![one]);
+    }
+    let document = json::parse(native)?;
+    let marked = match &document {
+        it if csaf::is_csaf(it) => csaf::read_document(it)?,
+        it if stix::is_stix(it) => stix::read_document(it)?,
+        it if iep::is_policy(it) => iep::read_document(it)?,
+        it if intelmq::is_intelmq(it) => intelmq::read_document(it)?,
+        it => return misp::read_labels(it),
+    };
+    Ok(vec![marked])
+}

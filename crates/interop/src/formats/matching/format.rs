@@ -1,0 +1,227 @@
+//! The object format of private matching messages. Documents and views are both read from the fields of their single unit.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
+use cresset_protocol::object::view::VerifiedView;
+use data_encoding::HEXLOWER;
+
+use super::message::{EncodedGroupElement, MatchBody, MatchMessage, MatchRejectionReason, TAGS_MAX, TAGS_MIN};
+use crate::formats::format::{
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type, new_object,
+};
+use crate::formats::intake::{IntakeContext, IntakeError, NormalisedDocument};
+use crate::values::json::{self, UnitSpec};
+
+/// Media type of the messages of private matching.
+pub const MATCH_MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
+
+/// Maximum document size. It exceeds the largest offer.
+const DOCUMENT_BYTES_MAX: usize = 17 << 20;
+/// Maximum fields in a message: enough for the longest list and the scalar fields.
+const FIELDS_MAX: usize = TAGS_MAX / TAGS_MIN + 8;
+const NAME: &str = "match";
+
+/// The format of [`MatchMessage`]s. Only hubs make them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MatchFormat;
+
+impl MatchMessage {
+    /// The message in a view.
+    ///
+    /// # Errors
+    /// Fails for another format, an invalid message, or a share whose UUID, kind, size or lifetime differs from the message's.
+    pub fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
+        check_media_type(view, MATCH_MEDIA_TYPE)?;
+        let share = view.share();
+        let units = view.units();
+        let unit = match units.first() {
+            Some(unit) if units.len() == 1 => unit,
+            _ => return Err(RebuildError::Match("expected a single unit")),
+        };
+        let message = read(&unit).map_err(RebuildError::Match)?;
+
+        // The tree has twice the leaves of the unit's region, because the system leaves are padded to the same size.
+        let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
+        if (share.uuid, share.version, share.padded_count) != (message.id, ObjectVersion(1), leaves) {
+            return Err(RebuildError::Match("its log entry states a different UUID, version or size"));
+        }
+        if !message.marking().is_ok_and(|marking| marking == share.marking && marking == unit.marking) {
+            return Err(RebuildError::Match("its marking does not match its kind and time"));
+        }
+        Ok(message)
+    }
+}
+
+impl Format for MatchFormat {
+    fn media_type(&self) -> &'static str {
+        MATCH_MEDIA_TYPE
+    }
+
+    fn category(&self) -> FormatCategory {
+        FormatCategory::Internal
+    }
+
+    /// Always fails: publishing from a file would bypass quotas and the roster's roles.
+    fn normalise(&self, _: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
+        Err(IntakeError::new("messages of private matching are not published from files", "use `cresset match ask`"))
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
+        if native.len() > DOCUMENT_BYTES_MAX {
+            return Err(ParseError::Overfull);
+        }
+
+        let invalid = |reason| ParseError::NotThisFormat { format: NAME, reason };
+        let container = UnitSpec::new(UnitKind::Container, NAME, Marking::new(Tlp::AmberStrict));
+        let units = json::cut(&json::parse(native)?, container, |_, _| Ok(None))?;
+        let unit = units.into_iter().next().ok_or(invalid("it is empty"))?;
+        let message = read(&unit).map_err(invalid)?;
+
+        let uuid = message.id;
+        let marking = message.marking()?;
+        let units = vec![Unit { uuid: Some(uuid), marking: marking.clone(), ..unit }].into();
+        let object = new_object(MATCH_MEDIA_TYPE, uuid, ObjectVersion(1), marking, units, native);
+        Ok(vec![ParsedObject { object, warnings: Vec::new() }])
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        Ok(MatchMessage::from_view(view)?.to_json())
+    }
+
+    fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
+        MatchMessage::from_view(view).map(drop)
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &MatchSchema
+    }
+}
+
+/// All fields are structural, so none is indexed or redacted.
+struct MatchSchema;
+
+impl Schema for MatchSchema {
+    fn roles(&self, _: &Unit, _: &Attribute) -> FieldRoles {
+        FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+/// A unit's JSON tokens by key. Reading a field removes it, so any that remain are unknown.
+#[derive(Default)]
+struct MatchFields<'u> {
+    scalars: BTreeMap<&'u str, &'u str>,
+    lists: BTreeMap<&'u str, Vec<&'u str>>,
+}
+
+/// Parses and validates the private matching message in a unit. The error says what is wrong with it.
+fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
+    let mut fields = MatchFields::of(unit)?;
+    let id = fields.uuid("id").ok_or("`id` is not a UUID")?;
+    let at = fields.parse("at").ok_or("`at` is not a time in seconds")?;
+
+    let invalid_query = "`query` is not a UUID";
+    let invalid_elements = "`elements` are not 64 hexadecimal digits each";
+    let body = match fields.text("kind") {
+        Some("offer") => MatchBody::Offer {
+            per_day: fields.parse("per_day").ok_or("`per_day` is not a number")?,
+            needs_approval: fields.parse("needs_approval").ok_or("`needs_approval` is not true or false")?,
+            tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
+        },
+        Some("query") => MatchBody::Query { elements: fields.elements().ok_or(invalid_elements)? },
+        Some("answer") => MatchBody::Answer {
+            query: fields.uuid("query").ok_or(invalid_query)?,
+            offer: fields.uuid("offer").ok_or("`offer` is not a UUID")?,
+            elements: fields.elements().ok_or(invalid_elements)?,
+        },
+        Some("refusal") => MatchBody::Refusal {
+            query: fields.uuid("query").ok_or(invalid_query)?,
+            cause: MatchRejectionReason::from_name(fields.text("cause").ok_or("`cause` is not a string")?),
+        },
+        _ => return Err("`kind` is not offer, query, answer or refusal"),
+    };
+
+    // Reading a field removes it, so any that remain are unknown. They could change the size class that an auditor sees.
+    if !fields.scalars.is_empty() || !fields.lists.is_empty() {
+        return Err("it has an unknown field");
+    }
+
+    let message = MatchMessage::new(id, UnixSeconds(at), body);
+    match message.fault() {
+        Some(reason) => Err(reason),
+        None => Ok(message),
+    }
+}
+
+impl<'u> MatchFields<'u> {
+    fn of(unit: &'u Unit) -> Result<Self, &'static str> {
+        if unit.kind != UnitKind::Container || unit.attributes.len() > FIELDS_MAX {
+            return Err("it has too many fields, or no container");
+        }
+
+        let mut fields = Self::default();
+        for field in &unit.attributes {
+            let is_in_place = match field.path.as_slice() {
+                [PathStep::Key(key)] => fields.scalars.insert(key.as_str(), field.value.as_str()).is_none(),
+                [PathStep::Key(key), PathStep::Ordinal(ordinal)] => {
+                    let list = fields.lists.entry(key.as_str()).or_default();
+                    list.push(field.value.as_str());
+                    list.len() - 1 == *ordinal as usize
+                }
+                _ => false,
+            };
+            if !is_in_place {
+                return Err("a field is nested, repeated or out of order");
+            }
+        }
+        Ok(fields)
+    }
+
+    fn text(&mut self, key: &str) -> Option<&'u str> {
+        unquoted(self.scalars.remove(key)?)
+    }
+
+    fn uuid(&mut self, key: &str) -> Option<ObjectUuid> {
+        ObjectUuid::parse_hyphenated(self.text(key)?).ok()
+    }
+
+    fn parse<T: FromStr>(&mut self, key: &str) -> Option<T> {
+        self.scalars.remove(key)?.parse().ok()
+    }
+
+    fn elements(&mut self) -> Option<Vec<EncodedGroupElement>> {
+        self.lists.remove("elements")?.into_iter().map(bytes).collect()
+    }
+
+    fn tags(&mut self) -> Option<Vec<u64>> {
+        let strings = self.lists.remove("tags")?;
+        let mut tags = Vec::with_capacity(strings.len() * TAGS_MIN);
+        for token in strings {
+            let packed: [u8; TAGS_MIN * size_of::<u64>()] = bytes(token)?;
+            tags.extend(packed.as_chunks::<8>().0.iter().map(|tag| u64::from_be_bytes(*tag)));
+        }
+        Some(tags)
+    }
+}
+
+fn unquoted(token: &str) -> Option<&str> {
+    token.strip_prefix('"')?.strip_suffix('"')
+}
+
+fn bytes<const N: usize>(token: &str) -> Option<[u8; N]> {
+    let digits = unquoted(token).filter(|digits| digits.len() == 2 * N)?;
+    let mut bytes = [0; N];
+    HEXLOWER.decode_mut(digits.as_bytes(), &mut bytes).ok().map(|_| bytes)
+}

@@ -1,0 +1,212 @@
+//! Applies a publisher's correction to an event by adding a tag, as if it had been set at the source.
+//!
+//! All other tokens are preserved. The event's version is incremented, so that recipients accept the correction.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
+
+use super::WRAPPER;
+use super::labels::{TAG_KEYS, uuid_at};
+use super::schema::MispModel;
+use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::values::json::{self, Kind, Value, quoted};
+use crate::values::labelling::{StatedHandling, printable, without_case_and_spaces};
+
+/// Applies a correction to a document that contains one event.
+///
+/// # Errors
+/// The correction cannot be applied here and must be made at the source.
+pub fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
+    let document = json::parse(native)?;
+    let event = document.get(WRAPPER).unwrap_or(&document);
+    let mut edits = TokenEdits { native, edits: Vec::new() };
+    let at_the_source = match correction {
+        Correction::Label(tlp) => edits.label(event, *tlp)?,
+        Correction::Role { elements, role } => edits.roles(event, elements, *role)?,
+    };
+    edits.next_version(event)?;
+    Ok(CorrectedDocument { native: edits.apply(), at_the_source })
+}
+
+struct TokenEdits<'a> {
+    native: &'a [u8],
+    /// Start offset, end offset and replacement text.
+    edits: Vec<(usize, usize, String)>,
+}
+
+impl TokenEdits<'_> {
+    fn label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
+        let label = tlp.label().to_lowercase();
+        let mut unclear = Vec::new();
+        each_element(event, &mut |element| unclear.extend(tag_names(element).filter(|name| is_unclear(name))));
+        let names: BTreeSet<String> =
+            unclear.iter().filter_map(|name| name.text()).map(|name| printable(&name)).collect();
+
+        match names.first() {
+            None if tag_names(event).any(|name| stated(name).tlp.is_some()) => Err(CorrectionError::Labelled),
+            None => {
+                self.add_tag(event, &label)?;
+                Ok(format!("add the tag `{label}` to the event"))
+            }
+            Some(name) if names.len() == 1 => {
+                unclear.iter().for_each(|token| self.replace(token, quoted(&label)));
+                Ok(format!("replace the label `{name}` by `{label}`"))
+            }
+            Some(_) => Err(CorrectionError::SeveralLabels(names.into_iter().collect::<Vec<_>>().join("`, `"))),
+        }
+    }
+
+    /// Tags the elements with these UUIDs with `role`. Returns advice on how to make the same change at the source.
+    fn roles(
+        &mut self,
+        event: &Value<'_>,
+        elements: &BTreeSet<ObjectUuid>,
+        role: IdentifierRole,
+    ) -> Result<String, CorrectionError> {
+        let tag = role.tag().ok_or(CorrectionError::NoRole)?;
+        let targets = find_elements(event, elements)?;
+
+        for (_, element) in &targets {
+            self.add_tag(element, tag)?;
+            // MISP accepts a tag change only if the attribute is newer. The caller updates the event's own timestamp.
+            if !std::ptr::eq(*element, event) && element.get("timestamp").is_some() {
+                self.next_version(element)?;
+            }
+        }
+
+        Ok(format!("add the tag `{tag}` to {}", describe_elements(event, &targets)))
+    }
+
+    fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectionError> {
+        let tag = format!("{{\"name\":{}}}", quoted(name));
+        match (element.get("Tag"), &element.kind) {
+            (Some(Value { kind: Kind::Array(tags), raw }), _) => {
+                let separator = if tags.is_empty() { "" } else { "," };
+                self.insert_into(raw, format!("{tag}{separator}"));
+            }
+            (None, Kind::Object(members)) if !members.is_empty() => {
+                self.insert_into(element.raw, format!("\"Tag\":[{tag}],"));
+            }
+            _ => return Err(CorrectionError::NoTags),
+        }
+        Ok(())
+    }
+
+    fn next_version(&mut self, element: &Value<'_>) -> Result<(), CorrectionError> {
+        let timestamp = element.get("timestamp").ok_or(CorrectionError::NoVersion)?;
+        let now: Option<u64> = timestamp.text_or_number().and_then(|text| text.parse().ok());
+        let next = now.and_then(|now| now.checked_add(1)).ok_or(CorrectionError::NoVersion)?.to_string();
+        self.replace(timestamp, if timestamp.raw.starts_with('"') { quoted(&next) } else { next });
+        Ok(())
+    }
+
+    fn replace(&mut self, token: &Value<'_>, text: String) {
+        let start = json::offset_in(self.native, token.raw);
+        self.edits.push((start, start + token.raw.len(), text));
+    }
+
+    fn insert_into(&mut self, container: &str, text: String) {
+        let at = json::offset_in(self.native, container) + 1;
+        self.edits.push((at, at, text));
+    }
+
+    fn apply(mut self) -> Vec<u8> {
+        self.edits.sort_by_key(|(start, end, _)| (*start, *end));
+        let mut out = Vec::with_capacity(self.native.len() + 256);
+        let mut at = 0;
+        for (start, end, text) in &self.edits {
+            out.extend_from_slice(self.native.get(at..*start).unwrap_or_default());
+            out.extend_from_slice(text.as_bytes());
+            at = *end;
+        }
+        out.extend_from_slice(self.native.get(at..).unwrap_or_default());
+        out
+    }
+}
+
+/// Finds the elements of `event` with these UUIDs, which may include the event. Fails if a UUID is missing or ambiguous.
+fn find_elements<'d, 'a>(
+    event: &'d Value<'a>,
+    uuids: &BTreeSet<ObjectUuid>,
+) -> Result<Vec<(MispModel, &'d Value<'a>)>, CorrectionError> {
+    // Match only list members, because a reference holds a copy of its target with the same UUID.
+    let mut elements = vec![(MispModel::Event, event)];
+    each_element(event, &mut |element| {
+        for (key, field) in element.fields() {
+            if let (Kind::Array(members), Some(model)) = (&field.kind, MispModel::of_list(key)) {
+                elements.extend(members.iter().map(|member| (model, member)));
+            }
+        }
+    });
+    elements.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| uuids.contains(&uuid)));
+
+    // A proposal shares its attribute's UUID. Reject other duplicates, which would be tagged without review.
+    let mut seen = BTreeSet::new();
+    for (model, element) in &elements {
+        let is_proposal = *model == MispModel::Proposal;
+        if !seen.insert((is_proposal, uuid_at(element, "uuid"))) {
+            return Err(CorrectionError::NoElement);
+        }
+    }
+
+    let found_uuids: BTreeSet<_> = seen.iter().map(|(_, uuid)| uuid).collect();
+    if found_uuids.len() != uuids.len() {
+        return Err(CorrectionError::NoElement);
+    }
+    Ok(elements)
+}
+
+/// Counts elements in words, such as "the event and 2 attributes".
+fn describe_elements(event: &Value<'_>, elements: &[(MispModel, &Value<'_>)]) -> String {
+    let has_event = elements.iter().any(|(_, element)| std::ptr::eq(*element, event));
+    let attributes = elements.iter().filter(|(model, _)| *model == MispModel::Attribute).count();
+    let others = elements.len().saturating_sub(attributes + usize::from(has_event));
+
+    let mut phrases = Vec::new();
+    if has_event {
+        phrases.push("the event".to_owned());
+    }
+    if attributes > 0 {
+        phrases.push(format!("{attributes} attributes"));
+    }
+    if others > 0 {
+        phrases.push(format!("{others} other elements"));
+    }
+    phrases.join(" and ")
+}
+
+/// The tokens that name an element's own tags.
+fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'a>> {
+    let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)?.as_slice()).flatten();
+    tags.map(|tag| tag.get("Tag").unwrap_or(tag)).map(|tag| tag.get("name").unwrap_or(tag))
+}
+
+fn is_unclear(name: &Value<'_>) -> bool {
+    match stated(name).held {
+        Some(HeldReason::LookAlikeLabel) => true,
+        // IEP policies and mistyped conditions are also held, but a TLP label cannot replace them.
+        Some(HeldReason::UnknownLabel) => name.text().is_some_and(|name| {
+            let name = without_case_and_spaces(&name);
+            name.contains("tlp") && !name.starts_with("iep")
+        }),
+        _ => false,
+    }
+}
+
+fn stated(name: &Value<'_>) -> StatedHandling {
+    name.text().map(|name| StatedHandling::of_tag(&name)).unwrap_or_default()
+}
+
+fn each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {
+    if value.is_object() {
+        visit(value);
+    }
+    // `parse` never produces `Kind::Long`, for which `as_slice` gives nothing.
+    let members = value.fields().map(|(_, member)| member).chain(value.as_slice().unwrap_or_default());
+    members.for_each(|member| each_element(member, visit));
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,133 @@
+//! The restrictions on one element: its labels, its identifier role, and MISP's flags that prevent synchronisation.
+
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::IdentifierRole;
+
+use crate::formats::format::{ParseError, Warning};
+use crate::formats::misp::foreign::{EventIdentity, ForeignReason};
+use crate::formats::misp::labels::{self, is_true, tag_names};
+use crate::formats::misp::roles::{UNKNOWN_ROLE_TAG, is_flagged_account, role_of, with_stated};
+use crate::formats::misp::schema::MispModel;
+use crate::formats::misp::victims::AttackTargets;
+use crate::values::json::{Kind, Value};
+use crate::values::labelling::{StatedHandling, without_case_and_spaces};
+
+/// The context that the members of a list inherit.
+pub(super) struct ListContext<'o> {
+    pub(super) element: &'o Value<'o>,
+    /// The combined labels of that element and its ancestors.
+    pub(super) labels: &'o StatedHandling,
+    /// The victims that the event names.
+    pub(super) attacked: &'o AttackTargets,
+    /// The event's identity, if the list belongs directly to the event.
+    pub(super) event: Option<&'o EventIdentity>,
+}
+
+impl ListContext<'_> {
+    /// The reason, if any, why the event's marking does not apply to a member.
+    pub(super) fn foreign(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
+        self.event?.check(member, model)
+    }
+}
+
+pub(super) const fn unit_kind(model: MispModel) -> UnitKind {
+    match model {
+        MispModel::Attribute => UnitKind::Attribute,
+        MispModel::Object => UnitKind::Object,
+        MispModel::Tag => UnitKind::Tag,
+        _ => UnitKind::Other,
+    }
+}
+
+/// The labels of a list member, combined with those that it inherits.
+pub(super) fn labels_of(
+    member: &Value<'_>,
+    model: MispModel,
+    place: &str,
+    parent: &ListContext<'_>,
+    warnings: &mut Vec<Warning>,
+) -> Result<StatedHandling, ParseError> {
+    let mut labels = match (model, &member.kind) {
+        (MispModel::Tag, _) => parent.labels.clone(),
+        (_, Kind::Object(_)) => labels::of(member, place, parent.labels, warnings)?,
+        _ => {
+            // A member that is not a JSON object has no readable labels, so it is held for review.
+            warnings.push(Warning::NoElement { place: place.to_owned() });
+            parent.labels.and(&StatedHandling::held())
+        }
+    };
+
+    // Whether the member identifies an attacker or a victim. The more protected role wins.
+    let own_role = match model {
+        MispModel::Object => parent.attacked.role_of_object(member),
+        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
+        _ => None,
+    };
+    labels.role = labels.role.max(own_role);
+
+    // MISP shows a galaxy only to those who see one of its clusters.
+    if model == MispModel::Galaxy {
+        let galaxy = ListContext { element: member, labels: &labels, event: None, ..*parent };
+        if let Some(cluster_labels) = shared_by_clusters(&galaxy)? {
+            labels = cluster_labels;
+        }
+    }
+
+    // Do not share what MISP itself would keep, or what the event's marking does not cover.
+    let is_local = is_never_synchronised(member, model) || parent.foreign(member, model).is_some();
+    Ok(if is_local { labels.own_organisation_only() } else { labels })
+}
+
+/// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.
+fn shared_by_clusters(galaxy: &ListContext<'_>) -> Result<Option<StatedHandling>, ParseError> {
+    let mut shared: Option<StatedHandling> = None;
+    for cluster in galaxy.element.get("GalaxyCluster").into_iter().flat_map(Value::members) {
+        // The clusters raise their own warnings.
+        let labels = labels_of(&cluster, MispModel::Cluster, "", galaxy, &mut Vec::new())?;
+        match &shared {
+            Some(first) if first.marking()? != labels.marking()? => return Ok(None),
+            _ => shared = Some(labels),
+        }
+    }
+    Ok(shared)
+}
+
+fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> IdentifierRole {
+    let text = |field: &str| attribute.text_at(field).unwrap_or_default();
+    let category = text("category");
+    let type_name = text("type");
+
+    let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
+        IdentifierRole::Attacker
+    } else {
+        role_of(&category, &type_name)
+    };
+
+    let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
+    let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
+    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&without_case_and_spaces(&tag))).max();
+    with_stated(by_type.max(around.attacked.role_of_attribute(around.element, attribute)), stated)
+}
+
+/// Whether MISP itself keeps an element from other servers, whatever its distribution.
+fn is_never_synchronised(element: &Value<'_>, model: MispModel) -> bool {
+    let is_local = |element: &Value<'_>| is_true(element.get("local")) || is_true(element.get("local_only"));
+    match model {
+        MispModel::Local => true,
+        // Older MISP versions nest the tag in a link record; check the flags on both.
+        MispModel::Tag => [Some(element), element.get("Tag")]
+            .into_iter()
+            .flatten()
+            .any(|tag| is_local(tag) || is_false(tag.get("exportable"))),
+        // Clusters that ship with MISP are never published, and are public all the same.
+        MispModel::Cluster => {
+            is_local(element) || is_false(element.get("default")) && is_false(element.get("published"))
+        }
+        MispModel::Galaxy => is_local(element),
+        _ => false,
+    }
+}
+
+fn is_false(flag: Option<&Value<'_>>) -> bool {
+    flag.is_some_and(|flag| matches!(flag.raw, "false" | "0" | "\"0\"" | "\"false\""))
+}

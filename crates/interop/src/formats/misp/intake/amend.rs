@@ -1,0 +1,143 @@
+//! Amends a normalised event with a label, a wider distribution or a version.
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::events::each_event;
+use super::identity::content_digest;
+use super::scalars::{seconds, uuid, whole_number};
+use super::splice::EditCollector;
+use super::{Amendment, EventSummary, IntakeError, StatedLabel};
+use crate::formats::misp::{WRAPPER, labels};
+use crate::formats::signs;
+use crate::values::json::{Kind, Value};
+use crate::values::labelling::StatedHandling;
+
+const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
+
+impl EventSummary {
+    fn of(event: &Value<'_>) -> Self {
+        let label = match labels::of(event, "event", &StatedHandling::default(), &mut Vec::new()) {
+            Ok(handling) if handling.held.is_none() => match handling.tlp {
+                Some(tlp) => StatedLabel::Tag(tlp),
+                None => colour_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
+            },
+            _ => StatedLabel::Unreadable,
+        };
+
+        let timestamp = event.get("timestamp").and_then(seconds);
+        let digest = timestamp.is_none().then(|| content_digest(event));
+        Self { uuid: event.get("uuid").and_then(uuid), timestamp, digest, label, distribution: level(event) }
+    }
+}
+
+/// Summarises the events of a normalised document, in order.
+///
+/// # Errors
+/// See [`normalise`](super::normalise).
+pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
+    let mut summaries = Vec::new();
+    each_event(document, &mut |event| {
+        summaries.push(EventSummary::of(event.get(WRAPPER).unwrap_or(event)));
+        Ok(())
+    })?;
+    Ok(summaries)
+}
+
+/// Amends the events of a normalised document, in the order of [`summarise`].
+///
+/// # Errors
+/// See [`normalise`](super::normalise).
+pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+    let mut splice = EditCollector::new(&document);
+    let mut amendments = amendments.iter();
+    each_event(&document, &mut |event| {
+        if let Some(amendment) = amendments.next() {
+            amend_event(event.get(WRAPPER).unwrap_or(event), amendment, &mut splice);
+        }
+        Ok(())
+    })?;
+    splice.finish().apply(&mut document);
+    Ok(document)
+}
+
+/// Records in `splice` the text edits that give an event the amendment's timestamp, TLP tag and distribution.
+fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollector<'_>) {
+    let Kind::Object(fields) = &event.kind else { return };
+
+    // Ignore a label or distribution that the event's own labels rule out.
+    let summary = EventSummary::of(event);
+    let label = amendment.label.filter(|label| summary.takes_label(*label));
+    let tag = label.map(|label| format!("{{\"name\":\"{}\"}}", label.label().to_lowercase()));
+    let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
+    let replaced_level = match summary.distribution {
+        Some(level) if level > 0 && distribution.is_some() => Some(level),
+        _ => None,
+    };
+
+    // Edits must come in document order, so missing fields are added first, at the start of the event.
+    if let Some(timestamp) = amendment.timestamp
+        && event.get("timestamp").is_none()
+    {
+        splice.prepend(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
+    }
+    if let Some(tag) = &tag
+        && event.get("Tag").is_none()
+    {
+        splice.prepend(event.raw, &format!("\"Tag\":[{tag}],"));
+    }
+
+    for (key, value) in fields {
+        if key == "timestamp"
+            && let Some(timestamp) = amendment.timestamp
+        {
+            splice.replace(value.raw, &format!("\"{timestamp}\""));
+        } else if key == "Tag"
+            && let Some(tag) = &tag
+        {
+            prepend_tag(value, tag, splice);
+        } else if key == "distribution"
+            && let Some(level) = distribution
+        {
+            splice.replace(value.raw, &format!("\"{level}\""));
+        } else if let Some(level) = replaced_level {
+            // Members that only repeat the event's old level follow it to the new one.
+            inherit(key, value, level, splice);
+        }
+    }
+}
+
+fn prepend_tag(tags: &Value<'_>, tag: &str, splice: &mut EditCollector<'_>) {
+    if tags.members().next().is_some() {
+        splice.prepend(tags.raw, &format!("{tag},"));
+    } else {
+        splice.replace(tags.raw, &format!("[{tag}]"));
+    }
+}
+
+/// Sets members with distribution `repeated` to "inherit". Older MISP versions copy the event's level to each member.
+fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut EditCollector<'_>) {
+    if !ELEMENT_LISTS.contains(&key) {
+        return;
+    }
+    for element in list.members() {
+        for (key, value) in element.fields() {
+            if key == "distribution" && level(&element) == Some(repeated) {
+                splice.replace(value.raw, "\"5\"");
+            }
+            inherit(key, value, repeated, splice);
+        }
+    }
+}
+
+fn level(element: &Value<'_>) -> Option<u8> {
+    whole_number(element.get("distribution")?)?.parse().ok()
+}
+
+/// The strictest TLP level mentioned in the free text of an element or its children.
+fn colour_in_texts(element: &Value<'_>) -> Option<Tlp> {
+    let is_prose = element.text_at("type").is_some_and(|name| name == "comment" || name == "text");
+    let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
+    let own = keys.filter_map(|key| signs::in_text(&element.get(key)?.text()?).tlp);
+    let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));
+    own.chain(lists.flat_map(Value::members).filter_map(|member| colour_in_texts(&member))).max()
+}

@@ -1,0 +1,96 @@
+//! Finds the events in a file, and explains what the file contains if it has none.
+
+use super::IntakeError;
+use super::error::EXPORT_HINT;
+use super::scalars::{is_blank, seconds, uuid};
+use crate::formats::misp::{WRAPPER, not_misp, single};
+use crate::values::json::{self, Kind, Value, offset_in};
+
+type Visit<'v, 'a> = &'v mut dyn FnMut(&Value<'a>) -> Result<(), IntakeError>;
+
+/// Visits each event, with its `Event` wrapper if it has one.
+pub(super) fn each_event<'a>(text: &'a [u8], visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
+    match text.trim_ascii_start().first() {
+        None => return Err(IntakeError::new("the file is empty", EXPORT_HINT)),
+        Some(b'<') => return Err(IntakeError::new(not_misp("it is XML").to_string(), EXPORT_HINT)),
+        Some(_) => {}
+    }
+
+    let invalid = |error| IntakeError::of_json(text, error);
+    let mut is_empty = true;
+    for value in json::parse_sequence(text).map_err(invalid)? {
+        walk(text, &value.map_err(invalid)?, &mut |event| {
+            is_empty = false;
+            visit(event)
+        })?;
+    }
+    if is_empty { Err(IntakeError::new(not_misp("the list is empty").to_string(), EXPORT_HINT)) } else { Ok(()) }
+}
+
+fn walk<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
+    match (&value.kind, value.get("response")) {
+        (Kind::Array(_) | Kind::Long(_), _) => value.members().try_for_each(|member| walk(text, &member, visit)),
+        (Kind::Object(members), Some(response)) if members.len() == 1 => walk(text, response, visit),
+        _ => {
+            check(value).map_err(|(error, token)| error.at(text, offset_in(text, token)))?;
+            visit(value)
+        }
+    }
+}
+
+/// Checks that a value is a complete event. An error includes the offending token.
+fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+    let refuse = |cause: &str, hint, value: &Value<'a>| Err((IntakeError::new(cause, hint), value.raw));
+    let event = document.get(WRAPPER).unwrap_or(document);
+
+    // An index entry has the event's UUID and version, so publishing it would replace the real event.
+    if is_index_line(event) {
+        let hint = "fetch the event itself, with /events/view/UUID or /events/restSearch without `metadata`";
+        return refuse("it is an event index entry, without the event's content", hint, document);
+    }
+
+    // If it is no event at all, say what it is instead.
+    if let Err(error) = single(document) {
+        return match &document.kind {
+            Kind::Scalar => refuse(&not_misp("it is a single value").to_string(), EXPORT_HINT, document),
+            Kind::Object(members) if is_manifest(members) => {
+                refuse("it is the manifest of a MISP feed", "publish the feed's folder", document)
+            }
+            _ => refuse(&error.to_string(), EXPORT_HINT, document),
+        };
+    }
+
+    // The hub fills in a missing UUID or timestamp, but does not replace an invalid one.
+    if is_blank(event.get("uuid")) && is_blank(event.get("info")) {
+        return refuse("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
+    }
+    if let Some(field) = event.get("uuid")
+        && !is_blank(Some(field))
+        && uuid(field).is_none()
+    {
+        return refuse("the event has an invalid `uuid`", "correct it, or remove it and the hub makes one", field);
+    }
+    if let Some(field) = event.get("timestamp")
+        && !is_blank(Some(field))
+        && seconds(field).is_none()
+    {
+        let hint = "write seconds since 1970, or remove it and the hub sets it";
+        return refuse("the event has an invalid `timestamp`", hint, field);
+    }
+    Ok(())
+}
+
+/// Whether this is an entry of MISP's event index, which has an event's metadata without its content.
+fn is_index_line(event: &Value<'_>) -> bool {
+    if ["Attribute", "Object", "EventReport"].iter().any(|list| event.get(list).is_some()) {
+        return false;
+    }
+    let count = event.get("attribute_count").and_then(Value::text_or_number);
+    let counts_attributes = count.is_some_and(|count| count.parse::<u64>().is_ok_and(|count| count > 0));
+    let is_minimal = event.get("orgc_uuid").is_some() && event.get("info").is_none();
+    counts_attributes || is_minimal || (event.get("EventTag").is_some() && event.get("id").is_some())
+}
+
+fn is_manifest(members: &[(std::borrow::Cow<'_, str>, Value<'_>)]) -> bool {
+    members.first().is_some_and(|(key, line)| uuid::Uuid::try_parse(key).is_ok() && line.get("info").is_some())
+}

@@ -1,0 +1,190 @@
+//! Converts an event's fields to the JSON types that MISP writes, and fills in what a MISP server would.
+
+use cresset_protocol::ids::ObjectUuid;
+
+use super::identity::UuidDeriver;
+use super::scalars::{self, is_blank};
+use super::splice::EditCollector;
+use crate::formats::misp::labels::TAG_KEYS;
+use crate::formats::misp::types::default_category;
+use crate::values::json::{Kind, Value};
+
+const TIMES: [&str; 4] = ["timestamp", "publish_timestamp", "sighting_timestamp", "date_sighting"];
+const FLAGS: [&str; 7] =
+    ["to_ids", "published", "deleted", "disable_correlation", "locked", "proposal_email_lock", "proposal_to_delete"];
+const NUMBERS: [&str; 11] = [
+    "distribution",
+    "threat_level_id",
+    "analysis",
+    "attribute_count",
+    "template_version",
+    "sharing_group_id",
+    "id",
+    "event_id",
+    "object_id",
+    "org_id",
+    "orgc_id",
+];
+const TEXTS: [&str; 5] = ["value", "comment", "info", "name", "content"];
+/// Lists whose members are identified by a UUID.
+const IDENTIFIED: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
+const OTHER_LISTS: [&str; 3] = ["ShadowAttribute", "Sighting", "Galaxy"];
+/// Attribute types whose value is a whole number, which data frames write as `443.0`.
+const WHOLE_NUMBER_TYPES: [&str; 6] = ["port", "AS", "counter", "integer", "size-in-bytes", "boolean"];
+
+/// Whether a document is a complete event or a partial update.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NormaliseScope {
+    /// A complete event, whose missing fields can be filled in.
+    Whole,
+    /// A partial update.
+    Change,
+}
+
+pub(super) struct Normaliser<'n, 'a> {
+    splice: &'n mut EditCollector<'a>,
+    scope: NormaliseScope,
+    identities: Option<UuidDeriver<'n>>,
+}
+
+impl<'n, 'a> Normaliser<'n, 'a> {
+    pub(super) fn new(splice: &'n mut EditCollector<'a>, scope: NormaliseScope, secret: Option<&'n [u8; 32]>) -> Self {
+        Self { splice, scope, identities: secret.map(UuidDeriver::new) }
+    }
+
+    pub(super) fn event(&mut self, event: &Value<'_>) {
+        let new_uuid = match &self.identities {
+            Some(deriver) if is_blank(event.get("uuid")) => Some(deriver.of_event(event)),
+            _ => None,
+        };
+        self.element(event, new_uuid, None);
+    }
+
+    fn member(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) {
+        let needs_uuid = IDENTIFIED.contains(&list) && is_blank(element.get("uuid"));
+        let new_uuid = match &mut self.identities {
+            Some(deriver) if needs_uuid => Some(deriver.of_element(parent, list, element)),
+            _ => None,
+        };
+
+        let needs_category = self.scope == NormaliseScope::Whole
+            && matches!(list, "Attribute" | "ShadowAttribute")
+            && is_blank(element.get("category"));
+        let mut new_category = None;
+        if needs_category && let Some(type_name) = element.get("type").and_then(Value::text) {
+            new_category = Some(default_category(&type_name).unwrap_or("Other"));
+        }
+
+        self.element(element, new_uuid, new_category);
+    }
+
+    /// Normalises all fields of an element. `new_uuid` and `new_category` are given if the element lacks its own.
+    fn element(&mut self, element: &Value<'_>, new_uuid: Option<ObjectUuid>, new_category: Option<&str>) {
+        if element.fields().next().is_none() {
+            return;
+        }
+
+        // An absent field is added at the start. A blank one is replaced below, because edits must come in document
+        // order.
+        let new_fields =
+            [("uuid", new_uuid.map(|uuid| uuid.hyphenated())), ("category", new_category.map(str::to_owned))];
+        for (key, text) in &new_fields {
+            if let Some(text) = text
+                && element.get(key).is_none()
+            {
+                self.splice.prepend(element.raw, &format!("\"{key}\":\"{text}\","));
+            }
+        }
+
+        // The element's children derive their UUIDs from this one.
+        let uuid = new_uuid.or_else(|| element.get("uuid").and_then(scalars::uuid)).unwrap_or(ObjectUuid([0; 16]));
+        for (key, value) in element.fields() {
+            match new_fields.iter().find(|(name, _)| *name == key) {
+                Some((_, Some(text))) => self.text(value, text),
+                _ => self.normalise_field(element, &uuid, key, value),
+            }
+        }
+    }
+
+    /// Normalises one field of `element`, whose UUID is `uuid`.
+    fn normalise_field(&mut self, element: &Value<'_>, uuid: &ObjectUuid, key: &str, value: &Value<'_>) {
+        // A partial update is not filled in, because the event may have the field.
+        let is_null = value.raw == "null";
+        if is_null && self.scope == NormaliseScope::Change {
+            return;
+        }
+
+        let is_element_list = IDENTIFIED.contains(&key) || OTHER_LISTS.contains(&key);
+        let is_tag_list = TAG_KEYS.contains(&key);
+        if is_null && (is_element_list || is_tag_list) {
+            self.splice.replace(value.raw, "[]");
+        } else if is_element_list {
+            for member in value.members() {
+                self.member(uuid, key, &member);
+            }
+        } else if is_tag_list {
+            for tag in value.members() {
+                self.tag(&tag);
+            }
+        } else if value.kind == Kind::Scalar {
+            self.scalar(element, key, value);
+        }
+    }
+
+    /// Rewrites a single value as MISP writes it: flags as booleans, and times, numbers and texts as strings.
+    ///
+    /// A value that cannot be read is left unchanged.
+    fn scalar(&mut self, element: &Value<'_>, key: &str, value: &Value<'_>) {
+        if FLAGS.contains(&key) {
+            if let Some(flag) = scalars::boolean(value) {
+                self.splice.replace(value.raw, if flag { "true" } else { "false" });
+            }
+            return;
+        }
+
+        let is_string = value.raw.starts_with('"');
+        let text = match key {
+            "comment" if value.raw == "null" => Some(String::new()),
+            _ if value.raw == "null" => None,
+            // A UUID in the usual form keeps its letter case: references to it are compared as text.
+            "uuid" if value.raw.len() != "\"\"".len() + 36 => scalars::uuid(value).map(|uuid| uuid.hyphenated()),
+            _ if TIMES.contains(&key) => scalars::seconds(value).map(|seconds| seconds.to_string()),
+            _ if NUMBERS.contains(&key) => scalars::whole_number(value),
+            "value" if !is_string && has_whole_number_type(element) => Some(format_numeric_value(value)),
+            _ if TEXTS.contains(&key) && !is_string => Some(value.raw.to_owned()),
+            _ => None,
+        };
+
+        if let Some(text) = text {
+            self.text(value, &text);
+        }
+    }
+
+    fn tag(&mut self, tag: &Value<'_>) {
+        let inner = tag.get("Tag").unwrap_or(tag);
+        let name = inner.get("name").unwrap_or(inner);
+        if let Some(label) = name.text().and_then(|name| scalars::label(&name)) {
+            self.text(name, &label);
+        }
+    }
+
+    /// Replaces `value` with a string. `text` must not need escaping.
+    fn text(&mut self, value: &Value<'_>, text: &str) {
+        self.splice.replace(value.raw, &format!("\"{text}\""));
+    }
+}
+
+/// Writes `443.0` as `443`, and `true` as `1`. Anything else keeps its spelling.
+fn format_numeric_value(value: &Value<'_>) -> String {
+    if let Some(digits) = scalars::whole_number(value) {
+        return digits;
+    }
+    match scalars::boolean(value) {
+        Some(flag) => u8::from(flag).to_string(),
+        None => value.raw.to_owned(),
+    }
+}
+
+fn has_whole_number_type(element: &Value<'_>) -> bool {
+    element.text_at("type").is_some_and(|name| WHOLE_NUMBER_TYPES.contains(&&*name))
+}

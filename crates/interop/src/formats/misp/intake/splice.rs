@@ -1,0 +1,106 @@
+//! Edits to a text, collected in document order and applied in place.
+
+use crate::values::json::offset_in;
+
+/// Collects edits, which must be added in document order.
+pub(super) struct EditCollector<'a> {
+    text: &'a [u8],
+    /// The offset up to which the text has been processed.
+    done: usize,
+    edits: PendingEdits,
+}
+
+/// Edits that no longer borrow their text.
+#[derive(Default)]
+pub(super) struct PendingEdits {
+    list: Vec<SpliceEdit>,
+    /// All inserted text in one buffer, because an event can have a million edits.
+    inserted: String,
+}
+
+struct SpliceEdit {
+    start: usize,
+    removed: u32,
+    inserted: u32,
+}
+
+impl<'a> EditCollector<'a> {
+    /// The text must be shorter than 4 GiB, which the parser's size limit guarantees.
+    pub(super) fn new(text: &'a [u8]) -> Self {
+        Self { text, done: 0, edits: PendingEdits::default() }
+    }
+
+    pub(super) fn replace(&mut self, token: &str, with: &str) {
+        if token != with {
+            self.push(offset_in(self.text, token), token.len(), with);
+        }
+    }
+
+    pub(super) fn prepend(&mut self, container: &str, text: &str) {
+        self.push(offset_in(self.text, container) + 1, 0, text);
+    }
+
+    /// Replaces the text between the last processed position and `token`.
+    pub(super) fn drop_until(&mut self, token: &str, with: &str) {
+        self.push(self.done, offset_in(self.text, token) - self.done, with);
+    }
+
+    pub(super) fn keep_through(&mut self, token: &str) {
+        self.done = offset_in(self.text, token) + token.len();
+    }
+
+    pub(super) fn drop_rest(&mut self) {
+        self.push(self.done, self.text.len() - self.done, "");
+    }
+
+    pub(super) fn finish(self) -> PendingEdits {
+        self.edits
+    }
+
+    fn push(&mut self, start: usize, removed: usize, with: &str) {
+        debug_assert!(start >= self.done, "edits come in document order");
+        self.done = start + removed;
+        if removed > 0 || !with.is_empty() {
+            self.edits.list.push(SpliceEdit { start, removed: removed as u32, inserted: with.len() as u32 });
+            self.edits.inserted.push_str(with);
+        }
+    }
+}
+
+impl PendingEdits {
+    /// Applies the edits to `text` in place, so that a large document is never in memory twice.
+    pub(super) fn apply(self, text: &mut Vec<u8>) {
+        if self.list.is_empty() {
+            return;
+        }
+
+        // First shift the text right by the total inserted length, so that writing never overtakes reading.
+        let length = text.len();
+        let shift = self.inserted.len();
+        text.reserve_exact(shift + "[]".len()); // The caller may wrap the result in brackets.
+        text.resize(length + shift, 0);
+        text.copy_within(..length, shift);
+
+        // `read` is an offset into the original text, and `written` one into the result.
+        let mut read = 0;
+        let mut written = 0;
+        let mut inserted = self.inserted.as_bytes();
+        for edit in self.list {
+            // Copy the unchanged text before the edit.
+            text.copy_within(read + shift..edit.start + shift, written);
+            written += edit.start - read;
+
+            // Write the replacement, and skip what it replaces.
+            let (replacement, rest) = inserted.split_at(edit.inserted as usize);
+            for (target, byte) in text.iter_mut().skip(written).zip(replacement) {
+                *target = *byte;
+            }
+            inserted = rest;
+            written += replacement.len();
+            read = edit.start + edit.removed as usize;
+        }
+
+        text.copy_within(read + shift.., written);
+        text.truncate(written + length - read);
+    }
+}

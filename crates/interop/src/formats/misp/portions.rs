@@ -1,0 +1,195 @@
+//! Splits large events into portions, because a rebuilt document needs many times the memory of its units.
+//!
+//! Each portion has all event-level fields and a consecutive range of complete elements. In a redacted copy the units of one
+//! element can be far apart, so all units are scanned first.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash, RandomState};
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::units::ELEMENT_UNITS_MAX;
+use super::{WRAPPER, document_of, is_wrapped};
+use crate::formats::format::RebuildError;
+use crate::values::json::DocumentBuilder;
+
+/// The lists that are split across portions, in order. All other fields are event-level.
+pub(super) const CONTENT: [&str; 6] =
+    ["Attribute", "Object", "ShadowAttribute", "RelatedEvent", "EventReport", "CryptographicKey"];
+
+/// Bits needed for an index into `CONTENT`.
+const LIST_BITS: u32 = usize::BITS - CONTENT.len().leading_zeros();
+
+/// Memory budget for the elements of one portion: a few thousand attributes.
+const PORTION_BYTES: usize = 8 << 20;
+/// Estimated memory overhead per value.
+const VALUE_BYTES: usize = 128;
+/// Estimated memory overhead per element, for the fields added when it is served.
+const ELEMENT_BYTES: usize = 2 << 10;
+
+/// Assigns the units of a view to portions.
+#[derive(Clone, Debug)]
+pub(super) struct PortionPlan {
+    is_wrapped: bool,
+    /// The event-level units.
+    own: Units,
+    /// The portion and unit index of every other unit, sorted.
+    placed: Vec<(u32, u32)>,
+    /// Whether the event contains a number that [`serde_json::Value`] cannot represent.
+    pub(super) has_strange_number: bool,
+}
+
+struct ElementSize {
+    list: usize,
+    /// Attributes and objects in it, itself included.
+    members: usize,
+    bytes: usize,
+}
+
+/// The sizes of a view's elements, in the order of their first units.
+#[derive(Default)]
+struct ElementSizes {
+    sizes: Vec<ElementSize>,
+    /// Indices into `sizes`, keyed by hash. A collision only puts two elements of one list into the same portion.
+    indices: HashMap<u64, u32>,
+    hasher: RandomState,
+}
+
+impl ElementSizes {
+    /// Counts a unit towards the element at `step` in `list`, and returns that element's index.
+    fn add_unit(&mut self, list: usize, step: impl Hash, kind: UnitKind, bytes: usize) -> Result<u32, RebuildError> {
+        let key = self.hasher.hash_one(step) << LIST_BITS | list as u64;
+        let next_index = self.sizes.len() as u32;
+        let index = *self.indices.entry(key).or_insert(next_index);
+        if index == next_index {
+            self.sizes.push(ElementSize { list, members: 0, bytes: 0 });
+        }
+
+        if let Some(size) = self.sizes.get_mut(index as usize) {
+            size.bytes += bytes;
+            if size.members == 0 || matches!(kind, UnitKind::Attribute | UnitKind::Object) {
+                size.members += 1;
+                size.bytes += ELEMENT_BYTES;
+            }
+            if size.members > ELEMENT_UNITS_MAX {
+                return Err(RebuildError::Overfull);
+            }
+        }
+        Ok(index)
+    }
+}
+
+impl PortionPlan {
+    /// Plans portions of the usual size.
+    ///
+    /// # Errors
+    /// A unit spans several elements, so its labels would be ambiguous.
+    pub(super) fn of(view: &VerifiedView) -> Result<Self, RebuildError> {
+        Self::with_room(view, PORTION_BYTES)
+    }
+
+    /// Assigns the units of a view to portions of about `budget` bytes. The units of one element stay together.
+    pub(super) fn with_room(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
+        let is_wrapped = is_wrapped(view.units());
+        let mut event_units = Units::default();
+        let mut event_bytes = 0;
+        let mut has_strange_number = false;
+        let mut elements = ElementSizes::default();
+        let mut placements = Vec::new();
+
+        // Find the element that each unit belongs to, and measure the elements.
+        for (unit_index, unit) in (0..).zip(view.units().iter()) {
+            has_strange_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
+            let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
+
+            let Some((list, step)) = place_of(&unit, is_wrapped)? else {
+                event_bytes += bytes;
+                event_units.push(unit.into_owned());
+                continue;
+            };
+            let element = elements.add_unit(list, step, unit.kind, bytes)?;
+            placements.push((element, unit_index));
+        }
+
+        // Grow the budget, so that the repeated event-level fields are at most half of a portion.
+        let portions = portions_of(&elements.sizes, budget.max(event_bytes));
+
+        // Replace each unit's element by that element's portion.
+        for (place, _) in &mut placements {
+            *place = portions.get(*place as usize).copied().unwrap_or_default();
+        }
+        placements.sort_unstable();
+        Ok(Self { is_wrapped, own: event_units, placed: placements, has_strange_number })
+    }
+
+    /// The number of portions, at least one.
+    pub(super) fn len(&self) -> u32 {
+        self.placed.last().map_or(1, |(last, _)| last + 1)
+    }
+
+    /// The number of units that are not event-level.
+    pub(super) fn element_units(&self) -> usize {
+        self.placed.len()
+    }
+
+    /// Builds the document of one portion. `view` must be the view that was planned.
+    pub(super) fn document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
+        let start = self.placed.partition_point(|(unit_portion, _)| *unit_portion < portion);
+        let placed = self.placed.get(start..).unwrap_or_default().iter();
+        let numbers =
+            placed.take_while(|(unit_portion, _)| *unit_portion == portion).map(|(_, number)| *number as usize);
+        document_of(view, self.is_wrapped, self.own.iter().chain(view.units().at(numbers)))
+    }
+}
+
+/// The portion of each element. Lists follow each other, and elements of one stay in their order.
+fn portions_of(elements: &[ElementSize], budget: usize) -> Vec<u32> {
+    let mut portions = vec![0; elements.len()];
+    let mut portion = 0;
+    let mut used_bytes = 0;
+    for list in 0..CONTENT.len() {
+        let of_list = elements.iter().zip(&mut portions).filter(|(element, _)| element.list == list);
+        for (element, place) in of_list {
+            if used_bytes > 0 && used_bytes + element.bytes > budget {
+                (portion, used_bytes) = (portion + 1, 0);
+            }
+            used_bytes += element.bytes;
+            *place = portion;
+        }
+    }
+    portions
+}
+
+/// The list and element that contain a unit; `None` for an event-level unit.
+fn place_of(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
+    let mut places = unit.attributes.iter().map(|attribute| place(attribute, is_wrapped));
+    let first = places.next().flatten();
+    let is_one = places.all(|place| place == first) && (first.is_none() || unit.kind != UnitKind::Container);
+    if is_one { Ok(first) } else { Err(RebuildError::Astride) }
+}
+
+fn place(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> {
+    let path = match attribute.path.as_slice() {
+        [PathStep::Key(wrapper), inside @ ..] if is_wrapped && wrapper == WRAPPER => inside,
+        _ if is_wrapped => return None,
+        path => path,
+    };
+    match path {
+        [PathStep::Key(list), step @ (PathStep::Uuid(_) | PathStep::Tag(_) | PathStep::Ordinal(_)), ..] => {
+            Some((CONTENT.iter().position(|known| known == list)?, step))
+        }
+        _ => None,
+    }
+}
+
+/// Shorter numbers without an exponent are never out of range.
+const PLAIN_DIGITS: usize = 300;
+
+/// Whether a token is a number outside the range of `f64`.
+fn is_out_of_range_number(token: &str) -> bool {
+    token.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        && (token.len() > PLAIN_DIGITS || token.contains(['e', 'E']))
+        && serde_json::from_str::<f64>(token).is_err()
+}

@@ -1,0 +1,298 @@
+//! Annotations: analyst data (notes, opinions, relationships) and proposals.
+//!
+//! The owner's annotations are nested under the element that they are about, and inherit its marking. All others are shared in an
+//! [annotation event](super::annotation_event).
+
+mod incoming;
+
+use std::collections::HashMap;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use serde_json::{Value, json};
+
+use super::annotation_event::annotated_event;
+use super::element::label;
+use super::fields::{uuid_at, uuid_of};
+use super::markings::ElementLabels;
+use super::tree::{pick, plain};
+use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
+use crate::formats::misp::Distribution;
+use crate::values::timestamps::local_time;
+
+pub(super) use incoming::raise_distribution;
+pub use incoming::{AnnotationError, Annotator, NewAnnotation};
+
+/// An element that can be annotated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AnnotationTarget {
+    /// The kind of element.
+    pub kind: ElementKind,
+    /// The element's UUID.
+    pub uuid: ObjectUuid,
+    /// The event that it belongs to.
+    pub event: ObjectUuid,
+    /// The event whose document contains the element: `event` or an annotation event.
+    pub holder: ObjectUuid,
+    pub(super) labels: ElementLabels,
+}
+
+impl AnnotationTarget {
+    /// Copies this target's labels to `fields`, unless their future parent `around` is already at least as strict.
+    pub fn restrict(&self, fields: &mut Fields, around: Option<&Self>) {
+        if around.is_some_and(|around| around.labels.covers(&self.labels)) {
+            return;
+        }
+
+        fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
+        let level = self.labels.level();
+        let own = plain(fields.get("distribution"));
+        let is_group = own == "4" && level != Distribution::Organisation.text();
+        let is_narrower = |other: &str| !other.is_empty() && *other < *level;
+        if !is_group && !is_narrower(&own) && !around.is_some_and(|around| is_narrower(&around.labels.level())) {
+            fields.insert("distribution".into(), level.into());
+        }
+    }
+}
+
+/// An annotation as served on its own, outside its event.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Annotation {
+    /// The annotation as a target for replies.
+    pub own: AnnotationTarget,
+    /// The UUID of the annotated element.
+    pub subject: ObjectUuid,
+    /// All fields that a MISP server needs to store the annotation.
+    pub fields: Fields,
+}
+
+impl Annotation {
+    /// When it last changed, as text that sorts by time.
+    pub fn modified(&self) -> String {
+        modified(self.own.kind, &self.fields)
+    }
+
+    /// The fields to send to a MISP server, with UUIDs that it accepts. Replies are omitted, since they are sent separately.
+    pub fn into_portable(mut self) -> Fields {
+        self.fields.retain(|key, _| ElementKind::ANALYST_DATA.iter().all(|kind| kind.key() != key));
+        let own = (self.own.kind == ElementKind::Proposal).then_some("uuid");
+        for key in ["object_uuid", "related_object_uuid", "event_uuid", "old_uuid"].into_iter().chain(own) {
+            if let Some(Value::String(text)) = self.fields.get_mut(key)
+                && let Ok(uuid) = ObjectUuid::parse_hyphenated(text)
+            {
+                *text = portable_uuid(&uuid).hyphenated();
+            }
+        }
+        self.fields
+    }
+
+    /// Whether it is a proposal that was accepted or discarded.
+    pub fn is_deleted(&self) -> bool {
+        is_true(self.fields.get("deleted"))
+    }
+}
+
+fn modified(kind: ElementKind, fields: &Fields) -> String {
+    match kind {
+        ElementKind::Proposal => format!("{:0>20}", plain(fields.get("timestamp"))),
+        _ => plain(fields.get("modified")).replace('T', " "),
+    }
+}
+
+/// Adds the fields that a MISP server needs to store a note, opinion or relationship about the given subject.
+///
+/// `creator` and `timestamp` are those of the event, and stand in if the annotation lacks its own.
+fn complete(
+    fields: &mut Fields,
+    kind: ElementKind,
+    (subject_kind, subject_uuid): (ElementKind, ObjectUuid),
+    creator: &Value,
+    timestamp: &str,
+) {
+    let creator =
+        fields.get("Orgc").filter(|organisation| organisation.get("uuid").is_some()).unwrap_or(creator).clone();
+
+    // Without authors, MISP shows the user that stores it.
+    fields.retain(|key, value| key != "authors" || !(value.is_null() || *value == ""));
+
+    let overrides = json!({
+        "object_uuid": subject_uuid.hyphenated(),
+        // MISP fails on a reply that lacks this.
+        "note_type_name": kind.key(),
+        "orgc_uuid": creator.get("uuid"),
+        "Orgc": creator,
+        // MISP accepts updates only for locked records, which it treats as owned by another server.
+        "locked": true,
+    });
+    let defaults = json!({
+        "object_type": subject_kind.key(),
+        "authors": creator.get("name"),
+        "modified": local_time(timestamp.parse().unwrap_or(0)),
+    });
+    set(fields, overrides, defaults);
+}
+
+fn set(fields: &mut Fields, overrides: Value, defaults: Value) {
+    let (Value::Object(overrides), Value::Object(defaults)) = (overrides, defaults) else { return };
+    fields.extend(overrides);
+    for (key, value) in defaults {
+        fields.entry(key).or_insert(value);
+    }
+}
+
+impl ServedEvent {
+    /// The annotation target for one of this event's elements.
+    pub fn target(&self, element: &Element<'_>) -> AnnotationTarget {
+        let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
+        let event = annotated_event(&self.uuid, &self.fields).unwrap_or(self.uuid);
+        AnnotationTarget { kind, uuid, event, holder: self.uuid, labels: self.labels_of(element).clone() }
+    }
+
+    pub(super) fn labels_of(&self, element: &Element<'_>) -> &ElementLabels {
+        let uuid = element.uuid();
+        match element.kind() {
+            ElementKind::Event => self.markings.container(),
+            ElementKind::Attribute | ElementKind::Object => self.markings.element(uuid.as_ref()),
+            _ => uuid.and_then(|uuid| self.markings.of_other(&uuid)).unwrap_or(self.markings.container()),
+        }
+    }
+
+    /// Its annotations, parents first.
+    pub fn annotations(&self) -> Vec<Annotation> {
+        self.elements(&|kind, _| kind.is_annotation()).iter().map(|element| self.annotation(element)).collect()
+    }
+
+    /// Copies an annotation out of this event, with the fields and labels that it needs to stand alone.
+    fn annotation(&self, element: &Element<'_>) -> Annotation {
+        let own = self.target(element);
+        let mut fields = element.fields.clone();
+        let parent = element.path.iter().rev().nth(1).copied();
+
+        let subject = if own.kind == ElementKind::Proposal {
+            self.complete_proposal(&mut fields, own.event, parent.map(|(_, uuid)| uuid))
+        } else {
+            let (subject_kind, subject) = match parent {
+                Some(parent) => parent,
+                None => (ElementKind::Event, uuid_at(&fields, "object_uuid").unwrap_or(own.event)),
+            };
+            let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+            let timestamp = plain(self.fields.get("timestamp"));
+            complete(&mut fields, own.kind, (subject_kind, subject), &creator, &timestamp);
+            fields.insert("distribution".into(), own.labels.level().into());
+            subject
+        };
+
+        label(&mut fields, &own.labels, None);
+        Annotation { own, subject, fields }
+    }
+
+    /// Adds the fields that a MISP server needs to store a proposal. Returns the attribute that it edits, or else `event`.
+    fn complete_proposal(&self, fields: &mut Fields, event: ObjectUuid, parent: Option<ObjectUuid>) -> ObjectUuid {
+        // A proposed edit is nested in its attribute, or has an `old_id` and shares the attribute's UUID.
+        let has_old_id = !["", "0"].contains(&plain(fields.get("old_id")).as_str());
+        let attribute = if parent.is_none() && has_old_id { uuid_of(fields) } else { parent };
+        let overrides = json!({
+            "event_id": self.numbering.number_of(&event).to_string(),
+            "event_uuid": event.hyphenated(),
+            "old_id": attribute.map_or(0, |uuid| self.numbering.number_of(&uuid)).to_string(),
+            "old_uuid": attribute.map(|uuid| uuid.hyphenated()),
+        });
+
+        let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+        let timestamp = plain(self.fields.get("timestamp"));
+        let defaults =
+            json!({ "Org": creator, "timestamp": timestamp, "deleted": false, "to_ids": false, "comment": "" });
+
+        set(fields, overrides, defaults);
+        attribute.unwrap_or(event)
+    }
+
+    /// Adds the fields that a MISP server needs to store nested analyst data.
+    pub(super) fn complete_analyst_data(&mut self) {
+        let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+        let timestamp = plain(self.fields.get("timestamp"));
+        let complete_children = |kind: ElementKind, uuid: ObjectUuid, parent: &mut Fields| {
+            // MISP mistakes a note's `Note` list for the note itself, so such replies are sent separately.
+            if kind.is_analyst_data() {
+                parent.remove(kind.key());
+            }
+            for child in ElementKind::ANALYST_DATA {
+                members_mut(parent, child.key())
+                    .for_each(|fields| complete(fields, child, (kind, uuid), &creator, &timestamp));
+            }
+        };
+
+        complete_children(ElementKind::Event, self.uuid, &mut self.fields);
+        self.each_element_mut(&mut |kind, uuid, fields| complete_children(kind, uuid, fields));
+    }
+
+    /// Shows annotations of other organisations under the elements that they are about.
+    pub fn add_annotations(&mut self, annotations: Vec<Annotation>) {
+        let mut by_subject = HashMap::<ObjectUuid, Vec<Annotation>>::new();
+        for annotation in annotations {
+            by_subject.entry(annotation.subject).or_default().push(annotation);
+        }
+
+        let mut add = |uuid: ObjectUuid, parent: &mut Fields| {
+            for Annotation { own, fields, .. } in by_subject.remove(&uuid).unwrap_or_default() {
+                if let Value::Array(list) = parent.entry(own.kind.key()).or_insert_with(|| json!([])) {
+                    list.push(fields.into());
+                }
+            }
+        };
+
+        add(self.uuid, &mut self.fields);
+        self.each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
+    }
+
+    /// Lowers the distribution of nested analyst data by one hop, which a pulling MISP server does only for other data.
+    pub fn lower_analyst_data(&mut self) {
+        self.each_element_mut(&mut |kind, _, fields| {
+            if kind.is_analyst_data() && plain(fields.get("distribution")) == Distribution::ConnectedCommunities.text()
+            {
+                fields.insert("distribution".into(), Distribution::Community.text().into());
+            }
+        });
+    }
+
+    /// Drops reports, references and proposals that are marked as deleted.
+    pub fn drop_other_deleted_elements(&mut self) {
+        let drop_deleted = |parent: &mut Fields| {
+            for kind in [ElementKind::Report, ElementKind::Reference, ElementKind::Proposal] {
+                super::retain(parent, kind.key(), &|element: &Fields| !is_true(element.get("deleted")));
+            }
+        };
+        drop_deleted(&mut self.fields);
+        self.each_element_mut(&mut |_, _, fields| drop_deleted(fields));
+    }
+}
+
+/// Title and document of a new, empty annotation event.
+pub fn new_annotation_event(
+    uuid: &ObjectUuid,
+    about: &AnnotationTarget,
+    organisation: &Organisation,
+    now: UnixSeconds,
+) -> (String, Vec<u8>) {
+    let title = format!("Notes and proposals on event {}", about.event.hyphenated());
+    let mut event = json!({
+        "uuid": uuid.hyphenated(),
+        "timestamp": now.to_string(),
+        "published": true,
+        "info": title,
+        "extends_uuid": about.event.hyphenated(),
+        "Orgc": creator(None, organisation),
+    });
+    if let Some(fields) = event.as_object_mut() {
+        about.restrict(fields, None);
+    }
+    (title, json!({ "Event": event }).to_string().into_bytes())
+}
+
+/// The name and UUID of the `named` organisation, falling back to the sender.
+pub(super) fn creator(named: Option<&Value>, sender: &Organisation) -> Value {
+    let named = named.and_then(Value::as_object).map(|named| pick(named, &["name", "uuid"]));
+    match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
+        Some(named) => named.into(),
+        None => json!({ "name": sender.name, "uuid": portable_uuid(&sender.uuid).hyphenated() }),
+    }
+}

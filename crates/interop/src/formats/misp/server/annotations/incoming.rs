@@ -1,0 +1,251 @@
+//! Reads annotations from clients and servers, dropping the fields that are local to their source.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use serde_json::Value;
+use thiserror::Error;
+
+use super::{Annotation, creator};
+use crate::formats::misp::Distribution;
+use crate::formats::misp::server::fields::uuid_of;
+use crate::formats::misp::server::tree::{pick, plain};
+use crate::formats::misp::server::{ElementKind, Fields, Organisation};
+use crate::formats::misp::types::default_category;
+use crate::values::labelling::is_restriction;
+use crate::values::timestamps::local_time;
+
+const ANALYST_FIELDS: [&str; 10] = [
+    "authors",
+    "distribution",
+    "SharingGroup",
+    "note",
+    "language",
+    "opinion",
+    "comment",
+    "relationship_type",
+    "related_object_uuid",
+    "related_object_type",
+];
+/// The fields that an accepted proposal copies to its attribute.
+const PROPOSED_FIELDS: [&str; 9] =
+    ["type", "category", "value", "data", "to_ids", "comment", "first_seen", "last_seen", "disable_correlation"];
+
+/// The sender of an annotation.
+#[derive(Clone, Copy, Debug)]
+pub struct Annotator<'a> {
+    /// The organisation recorded as the annotation's creator, unless a sending server names another.
+    pub organisation: &'a Organisation,
+    /// Whether the sender is a server. If so, its creator and times are kept, and it has already lowered the distribution.
+    pub is_server: bool,
+    /// The current time.
+    pub now: UnixSeconds,
+}
+
+impl Annotator<'_> {
+    /// Reads a field that only a server may set. It is ignored if a client sends it.
+    fn read_server_field<'f>(&self, input: &'f Fields, key: &str) -> Option<&'f Value> {
+        if self.is_server { input.get(key) } else { None }
+    }
+
+    /// The time under `key` that a server sent, or else the current time.
+    fn read_time_or_now(&self, input: &Fields, key: &str) -> Value {
+        match self.read_server_field(input, key) {
+            Some(time) if !time.is_null() => time.clone(),
+            _ => local_time(self.now.0).into(),
+        }
+    }
+}
+
+/// An incoming annotation.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NewAnnotation {
+    /// The kind of annotation.
+    pub kind: ElementKind,
+    /// The annotation's UUID.
+    pub uuid: ObjectUuid,
+    /// The fields to store.
+    pub fields: Fields,
+}
+
+/// Why an annotation is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum AnnotationError {
+    /// A field that MISP requires is missing or invalid.
+    #[error("`{0}` is missing or invalid")]
+    Missing(&'static str),
+    /// The annotation has its own restriction, which would be lost.
+    #[error(
+        "notes and proposals are shared as widely as the element they annotate, so `{0}` cannot restrict this one: put it into an event of your own"
+    )]
+    Restricted(&'static str),
+}
+
+impl NewAnnotation {
+    /// Reads a note, opinion or relationship about `subject`. Without a UUID it gets `fallback_uuid`.
+    ///
+    /// # Errors
+    /// A field that MISP requires is missing.
+    pub fn analyst_data(
+        kind: ElementKind,
+        input: &Fields,
+        subject: (ElementKind, ObjectUuid),
+        annotator: Annotator<'_>,
+        fallback_uuid: ObjectUuid,
+    ) -> Result<Self, AnnotationError> {
+        let content_key = match kind {
+            ElementKind::Note => "note",
+            ElementKind::Opinion => "opinion",
+            _ => "related_object_uuid",
+        };
+        require(input, content_key)?;
+        refuse_own_labels(input, None)?;
+        let uuid = own_uuid(input, fallback_uuid)?;
+
+        // Copy only known fields, because the others are local to the source.
+        let mut fields = pick(input, &ANALYST_FIELDS);
+        raise_distribution(&mut fields, annotator.is_server);
+        let creator = creator(annotator.read_server_field(input, "Orgc"), annotator.organisation);
+
+        // MISP fills in the analyst's mailbox, which identifies a person and would hold the annotation for review.
+        if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
+            fields.insert("authors".into(), creator.get("name").cloned().unwrap_or_default());
+        }
+
+        let (subject_kind, subject_uuid) = subject;
+        let assigned_fields = [
+            ("uuid", uuid.hyphenated().into()),
+            ("object_type", subject_kind.key().into()),
+            ("object_uuid", subject_uuid.hyphenated().into()),
+            ("created", annotator.read_time_or_now(input, "created")),
+            ("modified", annotator.read_time_or_now(input, "modified")),
+            ("locked", true.into()),
+            ("orgc_uuid", creator.get("uuid").cloned().unwrap_or_default()),
+            ("Orgc", creator),
+        ];
+        fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        Ok(Self { kind, uuid, fields })
+    }
+
+    /// Reads a proposal to add an attribute or to change `attribute`, which then supplies omitted fields. `fallback_uuid` is the fallback
+    /// UUID.
+    ///
+    /// # Errors
+    /// It has no type or value.
+    pub fn proposal(
+        input: &Fields,
+        attribute: Option<&Fields>,
+        annotator: Annotator<'_>,
+        fallback_uuid: ObjectUuid,
+    ) -> Result<Self, AnnotationError> {
+        // A proposal is shared as widely as its subject, so a restriction of its own would be lost.
+        refuse_own_labels(input, attribute)?;
+        refuse_own_distribution(input, attribute)?;
+        let mut fields = read_proposed_fields(input, attribute)?;
+
+        let timestamp = plain(annotator.read_server_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
+        let assigned_fields = [
+            ("uuid", own_uuid(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
+            // The ID is local to the source. Other servers only check whether it is 0.
+            ("old_id", u8::from(attribute.is_some()).to_string().into()),
+            ("timestamp", timestamp.to_string().into()),
+            ("deleted", super::is_true(annotator.read_server_field(input, "deleted")).into()),
+            ("Org", creator(annotator.read_server_field(input, "Org"), annotator.organisation)),
+        ];
+        fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        if let Some(attribute) = attribute
+            && let Some(uuid) = attribute.get("uuid")
+        {
+            fields.insert("old_uuid".to_owned(), uuid.clone());
+        }
+
+        let kind = ElementKind::Proposal;
+        let uuid = kind.identity(&fields).ok_or(AnnotationError::Missing("uuid"))?;
+        Ok(Self { kind, uuid, fields })
+    }
+
+    /// Whether this is a later version of `known`.
+    pub fn is_newer_than(&self, known: &Annotation) -> bool {
+        super::modified(self.kind, &self.fields) > known.modified()
+    }
+}
+
+impl Annotation {
+    /// The fields that a client's edit changes. Values sent back as they were served are ignored.
+    pub fn edited(&self, given: &Fields, now: UnixSeconds) -> Fields {
+        let mut fields = pick(given, &ANALYST_FIELDS);
+        fields.retain(|key, value| value.is_object() || plain(Some(value)) != plain(self.fields.get(key)));
+        fields.insert("modified".into(), local_time(now.0).into());
+        fields
+    }
+
+    /// The fields that accepting this proposal sets on its attribute.
+    pub fn proposed(&self) -> Fields {
+        match super::is_true(self.fields.get("proposal_to_delete")) {
+            true => Fields::from_iter([("deleted".to_owned(), true.into())]),
+            false => pick(&self.fields, &PROPOSED_FIELDS),
+        }
+    }
+
+    /// This proposal after it is accepted or discarded. It is marked as deleted, so that other servers close it too.
+    pub fn closed(&self, now: UnixSeconds) -> NewAnnotation {
+        let mut fields = pick(&self.fields, &PROPOSED_FIELDS);
+        fields.extend(pick(&self.fields, &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"]));
+        let later = plain(self.fields.get("timestamp")).parse().map_or(0, |time: u64| time.saturating_add(1));
+        fields.insert("timestamp".into(), later.max(now.0).to_string().into());
+        fields.insert("deleted".into(), true.into());
+        NewAnnotation { kind: self.own.kind, uuid: self.own.uuid, fields }
+    }
+}
+
+/// Restores "connected communities", which MISP lowers to "this community" before it pushes.
+pub(in crate::formats::misp::server) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
+    if is_lowered && plain(fields.get("distribution")) == Distribution::Community.text() {
+        fields.insert("distribution".into(), Distribution::ConnectedCommunities.text().into());
+    }
+}
+
+/// Rejects restricting tags, since annotations are stored without tags. The subject's `shown` tags apply anyway.
+fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), AnnotationError> {
+    let names = |fields: Option<&Fields>| -> BTreeSet<String> {
+        let tags = fields.and_then(|fields| fields.get("Tag")?.as_array()).into_iter().flatten();
+        tags.map(|tag| plain(Some(tag.get("name").unwrap_or(tag)))).collect()
+    };
+    let restricts = names(Some(given)).difference(&names(shown)).any(|name| is_restriction(name));
+    if restricts { Err(AnnotationError::Restricted("Tag")) } else { Ok(()) }
+}
+
+/// Rejects a proposal for one organisation, community or sharing group, unless its `attribute` has the same level.
+fn refuse_own_distribution(input: &Fields, attribute: Option<&Fields>) -> Result<(), AnnotationError> {
+    let level = plain(input.get("distribution"));
+    let is_narrow = ["0", "1", "4"].contains(&level.as_str());
+    if is_narrow && level != plain(attribute.and_then(|attribute| attribute.get("distribution"))) {
+        return Err(AnnotationError::Restricted("distribution"));
+    }
+    Ok(())
+}
+
+/// The proposed content. What `input` omits is taken from `attribute`, except for an attached file.
+fn read_proposed_fields(input: &Fields, attribute: Option<&Fields>) -> Result<Fields, AnnotationError> {
+    let mut fields = attribute.map(|attribute| pick(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
+    fields.remove("data");
+    fields.extend(pick(input, &PROPOSED_FIELDS));
+    fields.extend(pick(input, &["proposal_to_delete"]));
+    fields.retain(|key, value| key != "data" || *value != "");
+
+    require(&fields, "type")?;
+    require(&fields, "value")?;
+    if require(&fields, "category").is_err() {
+        fields.insert("category".into(), default_category(&plain(fields.get("type"))).unwrap_or("Other").into());
+    }
+    Ok(fields)
+}
+
+fn require(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
+    if plain(fields.get(key)).is_empty() { Err(AnnotationError::Missing(key)) } else { Ok(()) }
+}
+
+fn own_uuid(fields: &Fields, fallback: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
+    let uuid = if plain(fields.get("uuid")).is_empty() { Some(fallback) } else { uuid_of(fields) };
+    uuid.ok_or(AnnotationError::Missing("uuid"))
+}

@@ -1,0 +1,426 @@
+//! Custom galaxy clusters. MISP servers synchronise them separately from events, which carry only their tags. Between hubs, a
+//! cluster is embedded in each tagged element, so that it is marked at least as strictly. Related custom clusters are embedded next
+//! to it, without a tag.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value as Json, json};
+use thiserror::Error;
+
+use super::annotations::{creator, raise_distribution};
+use super::fields::uuid_of;
+use super::galaxies::{TAG_PREFIX, apart};
+use super::number::derived_uuid;
+use super::revision::{each_element, mentions};
+use super::tree::{pick, plain};
+use super::values::event_of;
+use super::{
+    ElementKind, Fields, Organisation, Revision, ServedEvent, is_true, members, members_mut, number_of, portable_uuid,
+};
+use crate::formats::format::ParseError;
+use crate::formats::misp::labels::tag_names;
+use crate::values::json::{Value, parse_large};
+use crate::values::labelling::is_restriction;
+
+const GALAXY: &str = ElementKind::Galaxy.key();
+const CLUSTER: &str = ElementKind::Cluster.key();
+const ELEMENTS: &str = "GalaxyElement";
+const RELATIONS: &str = "GalaxyClusterRelation";
+/// The field and value that distinguish a related cluster from one that the element is tagged with.
+const RELATED: (&str, &str) = ("relationship_type", "related-cluster");
+
+/// Maximum size of a cluster, five times that of the largest in MISP's default galaxies.
+const CLUSTER_BYTES_MAX: usize = 512 << 10;
+/// Size limit for embedded cluster copies in an event. Beyond it, each further cluster is attached only once.
+const COPIES_BYTES_MAX: usize = 4 << 20;
+
+const GALAXY_FIELDS: [&str; 8] =
+    ["uuid", "name", "type", "description", "version", "icon", "namespace", "kill_chain_order"];
+const CLUSTER_FIELDS: [&str; 14] = [
+    "uuid",
+    "collection_uuid",
+    "type",
+    "value",
+    "description",
+    "source",
+    "authors",
+    "version",
+    "distribution",
+    "SharingGroup",
+    "extends_uuid",
+    "extends_version",
+    "published",
+    "deleted",
+];
+const RELATION_FIELDS: [&str; 5] =
+    ["referenced_galaxy_cluster_uuid", "referenced_galaxy_cluster_type", "distribution", "SharingGroup", "Tag"];
+
+/// A user-defined galaxy cluster, as opposed to the defaults that ship with MISP.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CustomCluster {
+    /// The cluster's UUID.
+    pub uuid: ObjectUuid,
+    /// Rises with each change.
+    pub version: u64,
+    /// The name of the cluster's tag.
+    pub tag: String,
+    /// The approximate size in bytes.
+    pub bytes: usize,
+    galaxy: Fields,
+    fields: Fields,
+}
+
+/// Why a pushed cluster is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ClusterError {
+    /// It lacks something that MISP requires.
+    #[error("a cluster needs `uuid`, `type`, `value` and a `Galaxy` with its `uuid`")]
+    Incomplete,
+    /// The cluster is one of MISP's defaults.
+    #[error("Only non-default clusters can be saved")]
+    Default,
+    /// The cluster exceeds the size limit.
+    #[error("a cluster must not exceed {CLUSTER_BYTES_MAX} bytes")]
+    TooLarge,
+}
+
+impl CustomCluster {
+    /// Serialises the cluster with its tag and galaxy.
+    pub fn to_json(&self) -> String {
+        serde_json::json!([self.tag, self.galaxy, self.fields]).to_string()
+    }
+
+    /// Reads one member of the list that a server pushes; `sender` is its creator if it names none. `is_lowered` says that the
+    /// sender has lowered "connected communities" to "this community", as MISP does before it pushes.
+    pub fn pushed(pushed: &Json, sender: &Organisation, is_lowered: bool) -> Result<Self, ClusterError> {
+        let input = pushed.get(CLUSTER).unwrap_or(pushed).as_object().ok_or(ClusterError::Incomplete)?;
+        if is_true(input.get("default")) {
+            return Err(ClusterError::Default);
+        }
+
+        let galaxy = input.get(GALAXY).and_then(Json::as_object).ok_or(ClusterError::Incomplete)?;
+        let uuid = uuid_of(input).ok_or(ClusterError::Incomplete)?;
+        let type_name = plain(input.get("type"));
+        if type_name.is_empty() || plain(input.get("value")).is_empty() {
+            return Err(ClusterError::Incomplete);
+        }
+
+        // Copy only known fields, because the others are local to the sending server.
+        let mut fields = pick(input, &CLUSTER_FIELDS);
+        raise_distribution(&mut fields, is_lowered);
+        if let Some(Json::Array(authors)) = fields.get_mut("authors") {
+            // A mailbox identifies a person, and would hold the cluster for review.
+            authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
+        }
+
+        let elements = members(input, ELEMENTS).map(|element| Json::from(pick(element, &["key", "value"])));
+        let relations = members(input, RELATIONS).map(|relation| read_pushed_relation(relation, &uuid, is_lowered));
+        let assigned_fields = [
+            ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", plain(input.get("uuid"))).into()),
+            ("default", false.into()),
+            ("Orgc", creator(input.get("Orgc"), sender)),
+            (ELEMENTS, elements.collect()),
+            (RELATIONS, relations.collect()),
+        ];
+        fields.extend(assigned_fields.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+
+        // `galaxy_clusters/view` has the analyst data in the cluster or beside it.
+        for key in ElementKind::ANALYST_DATA.map(ElementKind::key) {
+            if let Some(Json::Array(list)) = input.get(key).or(pushed.get(key))
+                && !list.is_empty()
+            {
+                fields.insert(key.to_owned(), list.clone().into());
+            }
+        }
+
+        let cluster = Self::of(&pick(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
+        if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
+    }
+
+    /// Reads a custom cluster. Returns `None` for MISP's built-in clusters, whose tags contain a name and not a UUID.
+    fn of(galaxy: &Fields, fields: Fields) -> Option<Self> {
+        let uuid = uuid_of(&fields)?;
+        let tag = plain(fields.get("tag_name"));
+        uuid_of(galaxy)?;
+        if !tag.to_ascii_lowercase().contains(&uuid.hyphenated()) || is_true(fields.get("default")) {
+            return None;
+        }
+
+        let galaxy: Fields =
+            galaxy.iter().filter(|(key, _)| *key != CLUSTER).map(|(key, value)| (key.clone(), value.clone())).collect();
+        let version = version_of(&fields);
+        let bytes = json!([galaxy, fields]).to_string().len();
+        Some(Self { uuid, version, tag, bytes, galaxy, fields })
+    }
+
+    /// The cluster's numeric distribution level.
+    pub fn distribution(&self) -> String {
+        plain(self.fields.get("distribution"))
+    }
+
+    /// Whether this cluster has a relation that causes `other` to be shared with it.
+    pub fn relates_to(&self, other: &ObjectUuid) -> bool {
+        self.relations().any(|(target, _)| target == *other)
+    }
+
+    /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
+    /// restricted clusters and relations yield nothing.
+    fn relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
+        let own = if is_true(self.fields.get("published")) { wide_level(&self.fields) } else { None };
+        members(&self.fields, RELATIONS).filter_map(move |relation| {
+            let target = ObjectUuid::parse_hyphenated(&plain(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;
+            Some((target, wide_level(relation)?.min(own.clone()?)))
+        })
+    }
+
+    /// A copy marked as the target of a relation with distribution `level`.
+    fn as_related(&self, level: &str) -> Self {
+        let mut related = self.clone();
+        related.fields.insert(RELATED.0.into(), RELATED.1.into());
+        if self.distribution() == "3" {
+            related.fields.insert("distribution".into(), level.into());
+        }
+        related
+    }
+
+    fn is_related(&self) -> bool {
+        plain(self.fields.get(RELATED.0)) == RELATED.1
+    }
+
+    /// The cluster as `galaxy_clusters/view` has it, with all that a server needs to store it.
+    pub fn to_fields(&self) -> Fields {
+        let mut fields = self.fields.clone();
+        let number = |uuid: Option<ObjectUuid>| uuid.map_or(0, |uuid| number_of(&uuid)).to_string();
+        let mut galaxy = pick(&self.galaxy, &GALAXY_FIELDS);
+        let galaxy_id = number(uuid_of(&self.galaxy));
+        galaxy.insert("id".into(), galaxy_id.clone().into());
+
+        let assigned_fields = [
+            ("id", number(Some(self.uuid)).into()),
+            ("galaxy_id", galaxy_id.into()),
+            ("galaxy_uuid", plain(galaxy.get("uuid")).into()),
+            ("orgc_id", number(fields.get("Orgc").and_then(Json::as_object).and_then(uuid_of)).into()),
+            ("version", self.version.to_string().into()),
+            ("default", false.into()),
+            ("published", true.into()),
+            ("locked", true.into()),
+            (GALAXY, galaxy.into()),
+        ];
+        fields.extend(assigned_fields.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+        fields
+    }
+
+    /// Adds the cluster to `galaxies`, unless they contain this version or a newer one.
+    fn put_into(&self, galaxies: &mut Vec<Fields>) {
+        let is_same = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
+        let known =
+            galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_same(cluster));
+        if let Some(known) = known {
+            if version_of(known) < self.version {
+                // Keep the analyst data, which MISP pushes separately from its cluster.
+                known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
+                known.extend(self.fields.clone());
+            }
+            return;
+        }
+
+        let own = galaxies.iter_mut().find(|galaxy| uuid_of(galaxy) == uuid_of(&self.galaxy));
+        match own.and_then(|galaxy| galaxy.get_mut(CLUSTER)?.as_array_mut()) {
+            Some(clusters) => clusters.push(self.fields.clone().into()),
+            None => {
+                let mut galaxy = self.galaxy.clone();
+                galaxy.insert(CLUSTER.into(), json!([self.fields]));
+                galaxies.push(galaxy);
+            }
+        }
+    }
+}
+
+impl ServedEvent {
+    /// The event's custom clusters that `is_wanted` accepts, each with the labels that apply where it is embedded.
+    pub fn custom_clusters(&self, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> Vec<CustomCluster> {
+        let found = self.elements(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+        let custom = found.iter().filter_map(|element| {
+            let uuid = element.uuid()?;
+            let mut fields = apart(self, element.fields, &uuid, &[]);
+            fields.insert("distribution".into(), self.labels_of(element).level().into());
+            fields.entry("Orgc").or_insert_with(|| self.fields.get("Orgc").cloned().unwrap_or_default());
+            CustomCluster::of(element.parent?, fields)
+        });
+        custom.collect()
+    }
+}
+
+/// Finds the newest pushed cluster by the name of its tag, or by its UUID.
+pub type PushedClusters<'p> = &'p dyn Fn(&str) -> Option<Arc<CustomCluster>>;
+
+impl Revision {
+    /// Synchronises a document's clusters with its tags. Each tag gets the newest cluster that was pushed or that the element had
+    /// in the `earlier` version. Removing a tag removes its cluster and the related clusters.
+    ///
+    /// # Errors
+    /// Fails if the document is not strict JSON.
+    pub fn attach_clusters(
+        &mut self,
+        document: &[u8],
+        earlier: Option<&[u8]>,
+        pushed: PushedClusters<'_>,
+    ) -> Result<(), ParseError> {
+        let mut attached = match earlier {
+            Some(earlier) if mentions(earlier, CLUSTER) => find_attached_clusters(earlier)?,
+            _ => AttachedClusters::new(),
+        };
+        if attached.is_empty() && !mentions(document, TAG_PREFIX) {
+            return Ok(());
+        }
+
+        let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
+        each_taggable(document, &mut |(kind, uuid), element| {
+            let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
+            let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
+            if tags.is_empty() && earlier_clusters.is_empty() {
+                return;
+            }
+            let Some(original) = galaxies_of(element) else { return };
+
+            let mut galaxies = original.clone();
+            embedder.embed_tagged(&tags, &earlier_clusters, &mut galaxies);
+            embedder.embed_related(&tags, &earlier_clusters, &mut galaxies);
+
+            if galaxies != original {
+                self.update(kind, uuid, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
+            }
+        })
+    }
+}
+
+/// The custom clusters that each element has because of its tags or their relations.
+type AttachedClusters = HashMap<(ElementKind, ObjectUuid), Vec<CustomCluster>>;
+
+fn find_attached_clusters(document: &[u8]) -> Result<AttachedClusters, ParseError> {
+    let mut attached = AttachedClusters::new();
+    each_taggable(document, &mut |key, element| {
+        let tags: Vec<String> = tag_names(element).collect();
+        for galaxy in galaxies_of(element).unwrap_or_default() {
+            let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_related();
+            attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
+        }
+    })?;
+    Ok(attached)
+}
+
+/// Embeds clusters in the elements of one event, within [`COPIES_BYTES_MAX`].
+struct ClusterEmbedder<'p> {
+    pushed: PushedClusters<'p>,
+    /// The size of the copies so far.
+    bytes: usize,
+    /// The clusters that some element has already.
+    embedded: HashSet<ObjectUuid>,
+    /// Caches the look-ups of relation targets.
+    targets: HashMap<ObjectUuid, Option<Arc<CustomCluster>>>,
+}
+
+impl ClusterEmbedder<'_> {
+    /// Gives an element's `galaxies` the newest cluster for each of its `tags`, and removes its other `earlier` clusters.
+    fn embed_tagged(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
+        for cluster in earlier {
+            if tags.contains(&cluster.tag) && !cluster.is_related() {
+                cluster.put_into(galaxies);
+            } else {
+                remove(galaxies, cluster);
+            }
+        }
+
+        for tag in tags {
+            let Some(cluster) = (self.pushed)(tag) else { continue };
+            let is_first_copy = self.embedded.insert(cluster.uuid);
+            let is_update = earlier.iter().any(|known| known.uuid == cluster.uuid);
+            if is_first_copy || is_update || self.bytes < COPIES_BYTES_MAX {
+                self.bytes += cluster.bytes;
+                cluster.put_into(galaxies);
+            }
+        }
+    }
+
+    /// Adds the clusters that the tagged ones in `galaxies` relate to.
+    fn embed_related(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
+        let tagged = galaxies.iter().flat_map(custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
+        let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.relations())).collect();
+
+        for (target, level) in relations {
+            let pushed_copy = self.targets.entry(target).or_insert_with(|| (self.pushed)(&target.hyphenated()));
+            let earlier_copy = earlier.iter().find(|cluster| cluster.uuid == target);
+            let is_first_copy = self.embedded.insert(target);
+            if is_first_copy || earlier_copy.is_some() || self.bytes < COPIES_BYTES_MAX {
+                // Both copies are offered, and the newer one stays.
+                let copies = earlier_copy.into_iter().chain(pushed_copy.as_deref());
+                for cluster in copies.filter(|cluster| !tags.contains(&cluster.tag)) {
+                    self.bytes += cluster.bytes;
+                    cluster.as_related(&level).put_into(galaxies);
+                }
+            }
+        }
+    }
+}
+
+/// Reads one relation of a pushed `cluster`.
+fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) -> Json {
+    // MISP gives relations no UUID, and a hub needs one to find their marking again.
+    let target = Json::from(pick(input, RELATION_FIELDS.split_at(2).0)).to_string();
+    let uuid = portable_uuid(&derived_uuid(&[b"relation", &cluster.0, target.as_bytes()]));
+
+    let mut relation = pick(input, &RELATION_FIELDS);
+    relation.insert("uuid".into(), uuid.hyphenated().into());
+    relation.insert("default".into(), false.into());
+    raise_distribution(&mut relation, is_lowered);
+    Json::from(relation)
+}
+
+fn custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> {
+    members(galaxy, CLUSTER).filter_map(|cluster| CustomCluster::of(galaxy, cluster.clone()))
+}
+
+/// The distribution of a cluster or relation, if nothing keeps it within the community.
+fn wide_level(element: &Fields) -> Option<String> {
+    let is_restricted =
+        is_true(element.get("local")) || members(element, "Tag").any(|tag| is_restriction(&plain(tag.get("name"))));
+    Some(plain(element.get("distribution"))).filter(|level| !is_restricted && ["2", "3"].contains(&level.as_str()))
+}
+
+/// Visits the event and each of its attributes.
+fn each_taggable(
+    document: &[u8],
+    visit: &mut dyn FnMut((ElementKind, ObjectUuid), &Value<'_>),
+) -> Result<(), ParseError> {
+    let document = parse_large(document)?;
+    visit((ElementKind::Event, ObjectUuid([0; 16])), event_of(&document));
+    each_element(event_of(&document), &mut |_, key, element| {
+        if key.0 == ElementKind::Attribute {
+            visit(key, element);
+        }
+    });
+    Ok(())
+}
+
+/// The element's galaxies; `None` if `Galaxy` is not a list of objects.
+fn galaxies_of(element: &Value<'_>) -> Option<Vec<Fields>> {
+    match element.get(GALAXY).filter(|list| list.raw != "null") {
+        Some(list) => serde_json::from_str(list.raw).ok(),
+        None => Some(Vec::new()),
+    }
+}
+
+fn remove(galaxies: &mut Vec<Fields>, cluster: &CustomCluster) {
+    galaxies.retain_mut(|galaxy| {
+        let Some(clusters) = galaxy.get_mut(CLUSTER).and_then(Json::as_array_mut) else { return true };
+        clusters.retain(|other| other.as_object().and_then(uuid_of) != Some(cluster.uuid));
+        !clusters.is_empty()
+    });
+}
+
+fn version_of(cluster: &Fields) -> u64 {
+    plain(cluster.get("version")).parse().unwrap_or(0)
+}

@@ -1,0 +1,250 @@
+//! Makes a served event conform to MISP's format, whatever its publisher wrote.
+//!
+//! Clients load a search result as a whole, so one invalid element would fail the entire result. A value with the wrong JSON type
+//! is converted. Any other invalid value is replaced, and kept under [`ORIGINAL`] in its element.
+
+mod schema;
+#[cfg(test)]
+mod tests;
+
+use serde_json::{Value, json};
+
+use super::fields::integer;
+use super::{Fields, is_true, members_mut, moment};
+use crate::formats::misp::types::{default_category, is_category};
+use schema::{FieldRule, RecordSchema};
+
+/// Field of an element that holds its replaced values by key.
+pub(super) const ORIGINAL: &str = "x_original";
+
+pub(super) fn conform(event: &mut Fields) {
+    let timestamp = event.get("timestamp").and_then(moment::timestamp).unwrap_or_default();
+    repair(event, RecordSchema::Event, timestamp);
+    // Deleting an object deletes its attributes, as in MISP. Every reader then has one flag to look at.
+    for object in members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))) {
+        members_mut(object, "Attribute").for_each(|attribute| drop(attribute.insert("deleted".into(), true.into())));
+    }
+}
+
+/// Normalises `Tag` to a list of objects with a `name`, unwrapping `{"Tag": ..}` and wrapping bare strings.
+pub(super) fn conform_tags(element: &mut Fields) {
+    for tag in element.get_mut("Tag").and_then(Value::as_array_mut).into_iter().flatten() {
+        if tag.is_string() {
+            *tag = json!({ "name": tag.take() });
+        } else if let Some(inner) = tag.get_mut("Tag").filter(|inner| inner.is_object()).map(Value::take) {
+            // In this form, the `local` flag is on the wrapper.
+            let is_local = is_true(tag.get("local"));
+            *tag = inner;
+            if is_local && let Some(tag) = tag.as_object_mut() {
+                tag.insert("local".into(), true.into());
+            }
+        }
+    }
+    repair_list(element, "Tag", RecordSchema::Tag, 0);
+}
+
+/// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
+fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
+    // Clients would misinterpret fields with these names.
+    let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
+    for key in &reserved {
+        replace(element, key, None);
+    }
+
+    // Repair each field by its rule, descending into nested records.
+    let mut is_usable = true;
+    for (key, rule) in kind.rules() {
+        match *rule {
+            FieldRule::List(RecordSchema::Tag) => conform_tags(element),
+            FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
+            FieldRule::One(inner_kind) => match element.get_mut(key) {
+                None => {}
+                Some(Value::Object(inner)) => is_usable &= repair(inner, inner_kind, timestamp),
+                Some(_) => replace(element, key, None),
+            },
+            rule => is_usable &= repair_field(element, key, rule, timestamp),
+        }
+    }
+
+    // Some rules concern several fields together.
+    match kind {
+        RecordSchema::Attribute => repair_type(element),
+        // A relation needs its cluster's UUID as its source.
+        RecordSchema::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
+            replace(element, "GalaxyClusterRelation", None);
+        }
+        RecordSchema::RelatedEvent => is_usable &= element.contains_key("Event"),
+        _ => {}
+    }
+    is_usable
+}
+
+fn repair_list(element: &mut Fields, key: &str, kind: RecordSchema, timestamp: u64) {
+    let Some(list) = element.get_mut(key) else { return };
+    let Value::Array(members) = list else { return replace(element, key, Some(json!([]))) };
+    let is_unusable =
+        |member: &mut Value| !member.as_object_mut().is_some_and(|member| repair(member, kind, timestamp));
+    let unusable: Vec<Value> = members.extract_if(.., is_unusable).collect();
+    if !unusable.is_empty() {
+        keep_original(element, key, unusable.into());
+    }
+}
+
+enum FieldRepair {
+    Valid,
+    /// The same meaning in MISP's spelling.
+    Converted(Value),
+    /// Invalid: replace it with this value, or remove it.
+    Replaced(Option<Value>),
+    /// Invalid and required, so the element is unusable.
+    Unusable,
+}
+
+impl FieldRepair {
+    fn valid_or(is_valid: bool, otherwise: Self) -> Self {
+        if is_valid { Self::Valid } else { otherwise }
+    }
+
+    fn replace_with(text: &str) -> Self {
+        Self::Replaced(Some(text.into()))
+    }
+
+    /// Converts `value` to its `canonical` spelling, unless it has that already.
+    fn respell(value: &Value, canonical: String) -> Self {
+        if value.as_str() == Some(canonical.as_str()) { Self::Valid } else { Self::Converted(canonical.into()) }
+    }
+
+    /// Accepts a string, and converts a number or a boolean to one.
+    fn convert_to_text_or(value: &Value, otherwise: Self) -> Self {
+        match value {
+            Value::String(_) => Self::Valid,
+            Value::Number(_) | Value::Bool(_) => Self::Converted(value.to_string().into()),
+            _ => otherwise,
+        }
+    }
+}
+
+fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
+    use FieldRule::{Name, Required, RequiredModel, Score, Text};
+    let outcome = match (element.get(key), rule) {
+        (None, Text(_) | Name | Required | Score | RequiredModel) => check(&Value::Null, rule, timestamp),
+        (None, _) => FieldRepair::Valid,
+        (Some(value), _) => check(value, rule, timestamp),
+    };
+
+    match outcome {
+        FieldRepair::Valid => {}
+        FieldRepair::Converted(value) => drop(element.insert(key.to_owned(), value)),
+        FieldRepair::Replaced(value) => replace(element, key, value),
+        FieldRepair::Unusable => return false,
+    }
+    true
+}
+
+/// Decides whether a field's `value` meets its `rule`, and how to repair it if not.
+///
+/// `timestamp` is that of the event, and stands in for unreadable dates and timestamps.
+fn check(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
+    use FieldRepair::{Converted, Replaced, Unusable, Valid};
+
+    let text = value.as_str();
+    match rule {
+        // These fields may be null.
+        FieldRule::OptionalText | FieldRule::Base64 | FieldRule::Integer | FieldRule::Seen | FieldRule::LocalTime
+            if value.is_null() =>
+        {
+            Valid
+        }
+        FieldRule::NotNull => FieldRepair::valid_or(!value.is_null(), Replaced(None)),
+
+        // Texts.
+        FieldRule::Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
+        FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
+        FieldRule::Required => FieldRepair::convert_to_text_or(value, Unusable),
+        FieldRule::Name => {
+            FieldRepair::valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
+        }
+        FieldRule::Base64 => FieldRepair::valid_or(text.is_some_and(is_base64), Replaced(None)),
+        FieldRule::Model => FieldRepair::valid_or(text.is_some_and(schema::is_model), Replaced(None)),
+        FieldRule::RequiredModel => FieldRepair::valid_or(text.is_some_and(schema::is_model), Unusable),
+
+        // Flags and numbers.
+        FieldRule::Flag => FieldRepair::valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
+        FieldRule::Integer => FieldRepair::valid_or(integer(value).is_some(), Replaced(None)),
+        FieldRule::Score => FieldRepair::valid_or(integer(value).is_some_and(|score| score <= 100), Unusable),
+        FieldRule::Level { min, max, default } => match integer(value) {
+            Some(level) if (min..=max).contains(&level) => FieldRepair::respell(value, level.to_string()),
+            _ => FieldRepair::replace_with(default),
+        },
+
+        // Times.
+        FieldRule::Timestamp => match moment::timestamp(value) {
+            Some(seconds) => FieldRepair::respell(value, seconds.to_string()),
+            None => FieldRepair::replace_with(&timestamp.to_string()),
+        },
+        FieldRule::Date => match text.and_then(|text| text.get(..10)) {
+            Some(day) if moment::is_iso(day) => FieldRepair::respell(value, day.to_owned()),
+            _ => FieldRepair::replace_with(&moment::date_of(timestamp)),
+        },
+        FieldRule::Seen if text.is_some_and(moment::is_iso) => Valid,
+        FieldRule::Seen => Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
+        FieldRule::LocalTime if text.is_some_and(moment::is_local_time) => Valid,
+        FieldRule::LocalTime => Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into())),
+
+        // Nested records are repaired field by field.
+        FieldRule::List(_) | FieldRule::One(_) => Valid,
+    }
+}
+
+/// Gives an attribute a type and a category that MISP knows.
+fn repair_type(attribute: &mut Fields) {
+    let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
+    let stated = text("type");
+    let has_category = is_category(text("category"));
+
+    let is_usable =
+        |name: &str| default_category(name).is_some() && (name != "datetime" || moment::is_iso(text("value")));
+    let replacement = (!is_usable(stated)).then(|| {
+        let spellings = [stated.trim().to_lowercase(), stated.trim().to_uppercase()];
+        spellings.into_iter().find(|name| is_usable(name)).unwrap_or_else(|| "other".to_owned())
+    });
+    let category = default_category(replacement.as_deref().unwrap_or(stated));
+
+    if let Some(type_name) = replacement {
+        replace(attribute, "type", Some(type_name.into()));
+    }
+    if !has_category {
+        replace(attribute, "category", category.map(Value::from));
+    }
+}
+
+fn replace(element: &mut Fields, key: &str, value: Option<Value>) {
+    let original = match value {
+        Some(value) => element.insert(key.to_owned(), value),
+        None => element.remove(key),
+    };
+    if let Some(original) = original.filter(|original| !original.is_null()) {
+        keep_original(element, key, original);
+    }
+}
+
+fn keep_original(element: &mut Fields, key: &str, original: Value) {
+    match element.get_mut(ORIGINAL) {
+        Some(Value::Object(originals)) => drop(originals.insert(key.to_owned(), original)),
+        _ => drop(element.insert(ORIGINAL.to_owned(), Fields::from_iter([(key.to_owned(), original)]).into())),
+    }
+}
+
+/// PyMISP looks for an object's template in a directory of that name.
+fn is_template_name(name: &str) -> bool {
+    (1..=255).contains(&name.len()) && !name.contains(['/', '\0'])
+}
+
+fn is_base64(text: &str) -> bool {
+    let digits = text.trim_end().trim_end_matches('=');
+    let padding = text.trim_end().len() - digits.len();
+    let mut digits = digits.bytes().filter(|byte| !byte.is_ascii_whitespace());
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
+    let count = digits.try_fold(0_usize, |count, byte| is_digit(byte).then_some(count + 1));
+    text.is_ascii() && padding <= 2 && count.is_some_and(|count| (count + padding).is_multiple_of(4))
+}

@@ -1,0 +1,173 @@
+//! An event submitted by a client, completed with the fields that a server sets: UUID, timestamp and creator.
+//!
+//! Everything else stays as the client wrote it, token by token. Elements without a UUID get one, too.
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use serde_json::json;
+
+use super::Organisation;
+use super::draft::STANDING;
+use super::new_elements::NewElementWriter;
+use super::number::new_uuid;
+use super::raw_writer::RawJsonWriter;
+use super::values::{event_of, time_of, uuid_of};
+use crate::formats::format::ParseError;
+use crate::formats::misp::labels::is_true;
+use crate::formats::misp::{not_misp, single};
+use crate::values::json::{Kind, Value, parse_large};
+
+/// An event submitted by a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Contribution {
+    /// The event's UUID.
+    pub uuid: ObjectUuid,
+    /// Its version.
+    pub version: ObjectVersion,
+    /// Its title.
+    pub title: String,
+    /// Whether the client marked the event as published.
+    pub is_published: bool,
+    /// `{"Event": {..}}`.
+    pub document: Vec<u8>,
+}
+
+/// How the creator of a submitted event is determined.
+#[derive(Clone, Copy, Debug)]
+pub enum Creator<'a> {
+    /// Always this organisation, because users submit on behalf of their own.
+    Always(&'a Organisation),
+    /// This organisation only if the event names none, because servers forward events written by others.
+    IfUnnamed(&'a Organisation),
+}
+
+impl<'a> Creator<'a> {
+    /// The organisation to record as the event's creator, or `None` if the one that the event names stays.
+    fn choose_replacement(self, event: &Value<'_>) -> Option<&'a Organisation> {
+        let name = event.get("Orgc").and_then(|creator| creator.text_at("name"));
+        let is_named = name.is_some_and(|name| !name.is_empty());
+        match self {
+            Self::IfUnnamed(_) if is_named => None,
+            Self::Always(creator) | Self::IfUnnamed(creator) => Some(creator),
+        }
+    }
+}
+
+impl Contribution {
+    /// Reads one event. Missing event and element UUIDs are derived from `uuid_seed`, which must stay secret so that readers cannot
+    /// compute the UUIDs of withheld elements. A missing or future timestamp is replaced with `now`.
+    ///
+    /// # Errors
+    /// The input is not exactly one event in strict JSON.
+    pub fn read(
+        native: impl Into<Vec<u8>>,
+        creator: Creator<'_>,
+        uuid_seed: ObjectUuid,
+        now: UnixSeconds,
+    ) -> Result<Self, ParseError> {
+        let native = native.into();
+        let document = parse_large(&native)?;
+        let event = event_of(single(&document)?);
+        let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
+
+        let uuid = match event.get("uuid") {
+            Some(_) => uuid_of(event).ok_or(ParseError::NoUuid("event"))?,
+            None => new_uuid(&[b"event", &uuid_seed.0]),
+        };
+        let timestamp = time_of(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
+        let creator = creator.choose_replacement(event);
+
+        // Write the fields that the server sets.
+        let mut out = RawJsonWriter::event();
+        let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
+        out.text("uuid", &uuid.hyphenated());
+        out.text("timestamp", &timestamp.to_string());
+        // Readers receive the event only after the hub has published it.
+        out.field("published", "true");
+        if let Some(creator) = creator {
+            out.field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
+        }
+
+        // Copy the rest as the client wrote it, adding UUIDs to elements that have none.
+        let is_set_by_server = |key: &str| {
+            ["uuid", "timestamp", "published", STANDING].contains(&key) || (key == "Orgc" && creator.is_some())
+        };
+        for (key, value) in members.iter().filter(|(key, _)| !is_set_by_server(key)) {
+            element_writer.write_field(key, value, &mut out);
+        }
+
+        let title = event.text_at("info").unwrap_or_default().into_owned();
+        let is_published = is_true(event.get("published"));
+        let document = out.end_event().finish_in(native);
+        Ok(Self { uuid, version: ObjectVersion(timestamp), title, is_published, document })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Format;
+    use crate::formats::misp::MispFormat;
+
+    const NOW: UnixSeconds = UnixSeconds(1_795_302_750);
+    const SPARE: ObjectUuid = ObjectUuid([5; 16]);
+
+    fn cert() -> Organisation {
+        Organisation { uuid: ObjectUuid([7; 16]), name: "CERT \"Example\"".to_owned() }
+    }
+
+    fn read(native: &str) -> Contribution {
+        Contribution::read(native.as_bytes(), Creator::Always(&cert()), SPARE, NOW).unwrap()
+    }
+
+    /// What PyMISP sends for a new event: no wrapper, no time, no organisation.
+    #[test]
+    fn a_new_event_gets_what_only_a_server_knows() {
+        let read =
+            read(r#"{"info":"a\u00e9","published":true,"Attribute":[{"type":"domain","value":"a.example","x":1.0}]}"#);
+        assert_eq!((read.title.as_str(), read.is_published), ("aé", true));
+        assert_ne!(read.uuid, SPARE, "out of it the UUIDs of hidden elements can be computed");
+        let text = String::from_utf8(read.document.clone()).unwrap();
+        let kept = r#""info":"a\u00e9","Attribute":[{"uuid":""#;
+        assert!(text.contains(kept) && text.ends_with(r#","type":"domain","value":"a.example","x":1.0}]}}"#), "{text}");
+        let parsed = MispFormat.parse_one(&read.document).unwrap().object;
+        assert_eq!((parsed.uuid, parsed.version.0), (read.uuid, NOW.0));
+        assert_eq!(parsed.source.as_deref(), Some(cert().uuid.hyphenated().as_str()));
+    }
+
+    #[test]
+    fn a_person_speaks_for_their_organisation_and_a_server_passes_on() {
+        let event = br#"{"Event":{"info":"x","timestamp":"7","Orgc":{"name":"Somebody else"}}}"#;
+        let creator_of = |creator: Creator<'_>| {
+            let read = Contribution::read(event, creator, SPARE, NOW).unwrap();
+            assert_eq!(MispFormat.parse_one(&read.document).unwrap().object.version.0, 7);
+            let document: serde_json::Value = serde_json::from_slice(&read.document).unwrap();
+            document["Event"]["Orgc"]["name"].as_str().unwrap().to_owned()
+        };
+        assert_eq!(creator_of(Creator::Always(&cert())), cert().name);
+        assert_eq!(creator_of(Creator::IfUnnamed(&cert())), "Somebody else");
+    }
+
+    #[test]
+    fn what_is_no_single_event_is_refused() {
+        for native in [
+            "",
+            "[]",
+            "7",
+            r#"{"Event":[]}"#,
+            r#"{"Event":{},"Event":{}}"#,
+            r#"{"info":"x","uuid":"../../etc"}"#,
+            r#"{"info":"x","info":"y"}"#,
+            r#"{"info":"\ud800"}"#,
+            r#"{"response":[{"Event":{"info":"x"}}]}"#,
+        ] {
+            let read = Contribution::read(native.as_bytes(), Creator::Always(&cert()), SPARE, NOW);
+            assert!(read.is_err(), "{native}");
+        }
+    }
+
+    #[test]
+    fn nobody_saves_in_the_future() {
+        let read = read(r#"{"info":"x","timestamp":99999999999}"#);
+        assert_eq!(MispFormat.parse_one(&read.document).unwrap().object.version.0, NOW.0);
+    }
+}

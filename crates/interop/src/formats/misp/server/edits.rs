@@ -1,0 +1,199 @@
+//! Expresses edits of single elements as event updates for [`super::merge()`].
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+use super::fields::uuid_of as uuid_of_fields;
+use super::new_elements::NewElementWriter;
+use super::raw_writer::RawJsonWriter;
+use super::tree::Element;
+use super::values::uuid_of;
+use super::{ElementKind, EventName, ServedEvent, tag_names};
+use crate::formats::format::ParseError;
+use crate::formats::misp::{WRAPPER, not_misp};
+use crate::values::json::{Value, parse, quoted};
+
+/// A list in an event to which elements can be added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElementList {
+    /// Single attributes.
+    Attributes,
+    /// Objects with their attributes.
+    Objects,
+}
+
+impl ElementList {
+    /// The list's key in an event, which clients also use to wrap a single element.
+    pub const fn key(self) -> &'static str {
+        self.kind().key()
+    }
+
+    const fn kind(self) -> ElementKind {
+        match self {
+            Self::Attributes => ElementKind::Attribute,
+            Self::Objects => ElementKind::Object,
+        }
+    }
+}
+
+/// New elements of an event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ElementAddition {
+    /// Their UUIDs, in their order.
+    pub uuids: Vec<ObjectUuid>,
+    /// The event update that adds them.
+    pub change: Vec<u8>,
+}
+
+impl ElementAddition {
+    /// Reads one element or a list of them, wrapped or not.
+    ///
+    /// # Errors
+    /// The input is not strict JSON of that form, or an element has an invalid `uuid`.
+    pub fn read(body: &[u8], list: ElementList, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
+        Self::of_kind(body, list.kind(), spare, now)
+    }
+
+    /// Reads one element or a list of them, and builds the event update that adds them.
+    ///
+    /// Unlike [`ElementAddition::read`], it also supports reports. Missing UUIDs are derived from `uuid_seed`.
+    pub fn of_kind(
+        body: &[u8],
+        list: ElementKind,
+        uuid_seed: ObjectUuid,
+        now: UnixSeconds,
+    ) -> Result<Self, ParseError> {
+        // Clients may wrap the elements, as in `{"Attribute": ..}`.
+        let body = parse(body)?;
+        let may_be_wrapper = list != ElementKind::Object || body.fields().count() == 1;
+        let body = match body.get(list.key()) {
+            Some(inner) if may_be_wrapper => inner,
+            _ => &body,
+        };
+        let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
+        if elements.is_empty() || elements.iter().any(|element| !element.is_object()) {
+            return Err(not_misp("expected an element or a list of elements"));
+        }
+
+        let mut out = RawJsonWriter::event();
+        let mut element_writer = NewElementWriter::new(uuid_seed, now.0);
+        out.key(list.key());
+        out.open('[');
+        for element in elements {
+            element_writer.write(element, &mut out);
+        }
+        out.close(']');
+        let change = out.end_event().finish();
+
+        // Read the UUIDs back from the update, because the writer has filled in the missing ones.
+        let written = parse(&change)?;
+        let written = written.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(Value::as_slice);
+        let uuids: Option<Vec<ObjectUuid>> = written.unwrap_or_default().iter().map(uuid_of).collect();
+        Ok(Self { uuids: uuids.ok_or(ParseError::NoUuid("element"))?, change })
+    }
+}
+
+/// An edit to an element.
+#[derive(Clone, Copy, Debug)]
+pub enum ElementEdit<'e> {
+    /// Sets the fields given in this JSON object.
+    Fields(&'e [u8]),
+    /// Marks the element as deleted, so that recipients delete it too.
+    Delete,
+    /// Adds a tag. A local tag stays within its organisation.
+    Tag {
+        /// Name of the tag.
+        name: &'e str,
+        /// Whether it is local.
+        is_local: bool,
+    },
+    /// Removes a tag.
+    Untag(&'e str),
+}
+
+impl ServedEvent {
+    /// Finds the event itself, an attribute or an object, by UUID or number.
+    pub fn element(&self, name: EventName) -> Option<Element<'_>> {
+        let kinds = [ElementKind::Event, ElementKind::Attribute, ElementKind::Object];
+        self.elements(&|kind, uuid| kinds.contains(&kind) && name.is_of(uuid)).into_iter().next()
+    }
+}
+
+impl Element<'_> {
+    /// The kind of element.
+    pub fn kind(&self) -> ElementKind {
+        self.path.last().map_or(ElementKind::Event, |(kind, _)| *kind)
+    }
+
+    /// The list that contains the element, if it is an attribute or an object.
+    pub fn list(&self) -> Option<ElementList> {
+        [ElementList::Attributes, ElementList::Objects].into_iter().find(|list| list.kind() == self.kind())
+    }
+
+    /// Its UUID.
+    pub fn uuid(&self) -> Option<ObjectUuid> {
+        uuid_of_fields(self.fields)
+    }
+
+    /// The element's unique key within its kind: its UUID, except for proposals.
+    pub fn identity(&self) -> Option<ObjectUuid> {
+        self.kind().identity(self.fields)
+    }
+
+    /// Whether it has a tag.
+    pub fn has_tag(&self, name: &str) -> bool {
+        tag_names(self.fields).any(|tag| tag == name)
+    }
+
+    /// Builds the event update that applies `edit` to this element.
+    ///
+    /// # Errors
+    /// The new fields are not a strict JSON object.
+    pub fn change(&self, edit: ElementEdit<'_>) -> Result<Vec<u8>, ParseError> {
+        // An update has the shape of the event, so open each list and element on the way down to this one.
+        let mut out = RawJsonWriter::event();
+        for (list, uuid) in &self.path {
+            out.key(list.key());
+            out.open('[');
+            out.open('{');
+            out.text("uuid", &uuid.hyphenated());
+            let is_ancestor = self.path.last().is_some_and(|last| *last != (*list, *uuid));
+            if is_ancestor {
+                // An old timestamp leaves the parent unchanged.
+                out.text("timestamp", "0");
+            }
+        }
+
+        match edit {
+            ElementEdit::Fields(body) => {
+                let fields = parse(body)?;
+                if !fields.is_object() {
+                    return Err(not_misp("the change of an element is not an object"));
+                }
+
+                // Clients may wrap the fields, as in `{"Attribute": {..}}`. They cannot change the UUID.
+                let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
+                let inner = wrapper.filter(|inner| inner.is_object()).unwrap_or(&fields);
+                for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
+                    out.field(key, value.raw);
+                }
+            }
+            ElementEdit::Delete => out.field("deleted", "true"),
+            ElementEdit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
+            ElementEdit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
+        }
+
+        for _ in &self.path {
+            out.close('}');
+            out.close(']');
+        }
+        Ok(out.end_event().finish())
+    }
+}
+
+fn write_tag(out: &mut RawJsonWriter, name: &str, (flag, is_set): (&str, bool)) {
+    let flag = if is_set { format!(r#","{flag}":true"#) } else { String::new() };
+    out.field("Tag", &format!(r#"[{{"name":{}{flag}}}]"#, quoted(name)));
+}
+
+#[cfg(test)]
+mod tests;

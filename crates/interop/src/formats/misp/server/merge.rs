@@ -1,0 +1,372 @@
+//! Merges event updates as MISP's `events/edit` does: elements are matched by UUID, the newer one wins, and unknown ones are added.
+//! Anything that a client omits is kept. A server pushes the whole event, so the elements, tags and sharing groups that it omits
+//! are removed.
+//!
+//! Clients send back events as they were served: with server-added IDs, labels and defaults, and without hidden elements. A
+//! client's field therefore counts as a change only if it differs from what was served. Everything that a server sends counts.
+
+mod change;
+mod hidden;
+mod members;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use serde_json::Value as Json;
+use thiserror::Error;
+
+use change::{SenderView, changed_tags, is_change};
+use members::{IncomingMembers, ServedMembers};
+
+use super::ServedEvent;
+use super::new_elements::{NewElementWriter, holds_elements};
+use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse};
+use super::raw_writer::RawJsonWriter;
+use super::values::time_of;
+use crate::formats::format::ParseError;
+use crate::formats::misp::labels::{TAG_KEYS, is_true};
+use crate::formats::misp::{WRAPPER, not_misp};
+use crate::values::json::{Kind, Value, parse, parse_large};
+
+/// The fields that identify an element's sharing group.
+const GROUP: [&str; 3] = ["sharing_group_id", "sharing_group_uuid", "SharingGroup"];
+
+/// The sender of an update, with the event as that sender sees it. Updating a hidden element replaces its whole content, so that
+/// none is revealed, and keeps its labels.
+#[derive(Clone, Copy, Debug)]
+pub enum UpdateSender<'s> {
+    /// A server with its own copy. Its elements and tags replace the stored ones, unless those are newer.
+    Server(&'s ServedEvent),
+    /// A client that edits the served event. Values sent back unchanged are ignored.
+    Client(&'s ServedEvent),
+}
+
+/// The values that this server supplies for an update.
+#[derive(Clone, Copy, Debug)]
+pub struct MergeContext {
+    /// The current time.
+    pub now: UnixSeconds,
+    /// The newest version that others may have. The merged version will be higher.
+    pub after: Option<ObjectVersion>,
+    /// A random seed for the UUIDs of new elements.
+    pub spare: ObjectUuid,
+}
+
+impl MergeContext {
+    /// The version of the merged event. `sent_time` is the update's own timestamp.
+    fn choose_version(&self, sender: UpdateSender<'_>, sent_time: Option<u64>) -> u64 {
+        let time = match (sender, sent_time) {
+            // Use the server's timestamp, because its next push is compared with this version.
+            (UpdateSender::Server(_), Some(sent_time)) => sent_time.min(self.now.0),
+            _ => self.now.0,
+        };
+        match self.after {
+            Some(newest) => time.max(newest.0.saturating_add(1)),
+            None => time,
+        }
+    }
+}
+
+/// The result of merging an update into an event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergedEvent {
+    /// Its version.
+    pub version: ObjectVersion,
+    /// Its title.
+    pub title: String,
+    /// Whether the sender marked the event as published.
+    pub is_published: bool,
+    /// `{"Event": {..}}`.
+    pub document: Vec<u8>,
+}
+
+/// Merges `change` into `document`. Each is a single event, with or without its wrapper.
+///
+/// # Errors
+/// [`MergeError::Unreadable`] for anything but strict JSON of that form, [`MergeError::NotNewer`] for a change that is older than the event.
+pub fn merge(
+    document: &[u8],
+    change: &[u8],
+    sender: UpdateSender<'_>,
+    context: MergeContext,
+) -> Result<MergedEvent, MergeError> {
+    let (merged, out) = merge_into_tokens(document, change, sender, None, context)?;
+    Ok(MergedEvent { document: out.finish(), ..merged })
+}
+
+/// [`merge`] for events of any size. `is_push` is set if the sender is a server. The result reuses the buffer of `change`.
+pub fn merge_packed(
+    stored: &PackedEvent,
+    change: Vec<u8>,
+    shown: &PackedServedEvent,
+    is_push: bool,
+    context: MergeContext,
+) -> Result<MergedEvent, MergeError> {
+    let sender = if is_push { UpdateSender::Server(shown.outline()) } else { UpdateSender::Client(shown.outline()) };
+    let (merged, out) =
+        merge_into_tokens(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), context)?;
+    Ok(MergedEvent { document: out.finish_in(change), ..merged })
+}
+
+/// Merges `change` into the stored event `document`, unless the change is not newer.
+///
+/// The merged text is returned in the writer, so that the caller can choose its buffer. `MergedEvent::document` is
+/// empty.
+fn merge_into_tokens(
+    document: &[u8],
+    change: &[u8],
+    sender: UpdateSender<'_>,
+    packed: Option<PackedMembers<'_>>,
+    context: MergeContext,
+) -> Result<(MergedEvent, RawJsonWriter), MergeError> {
+    let document = parse(document).map_err(ParseError::from)?;
+    let change = parse_large(change).map_err(ParseError::from)?;
+    let old = event_of(&document)?;
+    let new = &with_short_lists(event_of(&change)?);
+
+    let sent_time = time_of(new);
+    if sent_time.is_some_and(|sent_time| sent_time <= time_of(old).unwrap_or(0)) {
+        return Err(MergeError::NotNewer);
+    }
+
+    let (UpdateSender::Server(event) | UpdateSender::Client(event)) = sender;
+    let shown = SenderView { fields: event.fields(), is_to_server: matches!(sender, UpdateSender::Server(_)) };
+    let version = context.choose_version(sender, sent_time);
+    let newcomers = NewElementWriter::new(context.spare, context.now.0);
+    let mut merger = EventMerger { now: context.now.0, newcomers, out: RawJsonWriter::event() };
+    merger.fields(ElementVersions { old, new, shown }, Some(version), packed);
+
+    let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
+    let title = title.and_then(Value::text).unwrap_or_default().into_owned();
+    let is_published = is_true(new.get("published"));
+    let merged = MergedEvent { version: ObjectVersion(version), title, is_published, document: Vec::new() };
+    Ok((merged, merger.out.end_event()))
+}
+
+/// Parses all of an event's fields, except long lists of attributes and objects.
+fn with_short_lists<'a>(event: &Value<'a>) -> Value<'a> {
+    let mut event = event.clone();
+    if let Kind::Object(fields) = &mut event.kind {
+        for (key, value) in fields {
+            if !(LISTS.contains(&key.as_ref()) && matches!(value.kind, Kind::Long(_))) {
+                *value = reparse(value.raw);
+            }
+        }
+    }
+    event
+}
+
+/// Why an update is rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum MergeError {
+    /// The input is not a valid event.
+    #[error("the change cannot be read")]
+    Unreadable(#[from] ParseError),
+    /// The update is not newer. MISP servers recognise this exact message as "nothing to do".
+    #[error("Event could not be saved: Event in the request not newer than the local copy.")]
+    NotNewer,
+}
+
+/// The stored, incoming and served versions of an element.
+#[derive(Clone, Copy)]
+struct ElementVersions<'p, 'a> {
+    old: &'p Value<'a>,
+    new: &'p Value<'a>,
+    shown: SenderView<'p>,
+}
+
+/// The compressed attributes and objects of a large event, which its [`ElementVersions`] omit.
+#[derive(Clone, Copy)]
+struct PackedMembers<'p> {
+    stored: &'p PackedEvent,
+    shown: &'p PackedServedEvent,
+}
+
+struct EventMerger {
+    now: u64,
+    newcomers: NewElementWriter,
+    out: RawJsonWriter,
+}
+
+impl EventMerger {
+    /// Writes the fields of a stored element, merged with those of its update.
+    ///
+    /// `new_time` is the element's new timestamp. If it is `None`, the update is stale, and only child elements are
+    /// updated.
+    fn fields(&mut self, versions: ElementVersions<'_, '_>, new_time: Option<u64>, packed: Option<PackedMembers<'_>>) {
+        let ElementVersions { old, new, shown } = versions;
+        let is_updated = new_time.is_some();
+        if let Some(time) = new_time
+            && old.get("timestamp").is_none()
+        {
+            self.out.text("timestamp", &time.to_string());
+        }
+
+        // Stored fields keep their order, or an unchanged element would differ from the last version and be shared again.
+        for (key, value) in old.fields() {
+            let change = new.get(key);
+
+            // MISP omits empty lists, so drop the stored list if a server did not send it.
+            let is_omitted_by_server = shown.is_to_server && change.is_none();
+            let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
+            if is_omitted_by_server && (holds_elements(key) || (is_label && is_updated)) {
+                continue;
+            }
+
+            if key == "timestamp"
+                && let Some(time) = new_time
+            {
+                self.out.text(key, &time.to_string());
+            } else if holds_elements(key) {
+                self.elements(key, Some(value), change, shown, packed);
+            } else if is_updated && TAG_KEYS.contains(&key) {
+                self.tags(key, Some(value), change, shown);
+            } else if is_updated
+                && let Some(change) = change
+                && is_change(key, change, shown)
+            {
+                self.out.field(key, change.raw);
+            } else {
+                self.out.field(key, value.raw);
+            }
+        }
+
+        // Then come the fields that only the update has.
+        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none()) {
+            if holds_elements(key) {
+                self.elements(key, None, Some(value), shown, packed);
+            } else if is_updated && key == "Tag" {
+                self.tags(key, None, Some(value), shown);
+            } else if is_updated && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
+                self.out.field(key, value.raw);
+            }
+        }
+    }
+
+    /// Merges a list of elements: existing ones in their order, then new ones.
+    fn elements(
+        &mut self,
+        key: &str,
+        old: Option<&Value<'_>>,
+        new: Option<&Value<'_>>,
+        shown: SenderView<'_>,
+        packed: Option<PackedMembers<'_>>,
+    ) {
+        let can_merge_into_old = old.is_none_or(|old| old.as_slice().is_some());
+        let mut incoming = match new {
+            Some(new) if new.is_array() && can_merge_into_old => IncomingMembers::from_list(new),
+            _ => return self.unchanged(key, old, packed),
+        };
+
+        let served = ServedMembers::new(shown.fields, key, packed.map(|packed| packed.shown));
+        if old.is_none() && incoming.were_all_served(&served) {
+            // The list was added when the event was served, so do not store it.
+            return;
+        }
+
+        self.out.key(key);
+        self.out.open('[');
+
+        // A large event keeps its stored members in `packed` instead of `old`.
+        for stored in old.and_then(Value::as_slice).unwrap_or_default() {
+            self.merge_member(stored, &mut incoming, &served, shown);
+        }
+        if let Some(packed) = packed {
+            packed
+                .stored
+                .each_member(key, &mut |text| self.merge_member(&reparse(text), &mut incoming, &served, shown));
+        }
+
+        for text in incoming.into_new_members(&served) {
+            self.newcomers.write(&reparse(text), &mut self.out);
+        }
+        self.out.close(']');
+    }
+
+    /// Writes one `stored` member of a list, merged with its update if `incoming` has one.
+    fn merge_member(
+        &mut self,
+        stored: &Value<'_>,
+        incoming: &mut IncomingMembers<'_>,
+        served: &ServedMembers<'_>,
+        parent: SenderView<'_>,
+    ) {
+        let Some((uuid, change)) = incoming.take_update_for(stored) else {
+            // A server sends the whole list, so what it omits is removed. What a client omits is kept.
+            if !parent.is_to_server {
+                self.out.value(stored.raw);
+            }
+            return;
+        };
+
+        if let Some(fields) = served.get(&uuid) {
+            let shown = SenderView { fields: &fields, ..parent };
+            self.element(ElementVersions { old: stored, new: &change, shown });
+        } else if parent.is_to_server && time_of(&change) > time_of(stored) {
+            // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
+            self.newcomers.write(&change, &mut self.out);
+        } else {
+            // The element is hidden from the sender, who can replace its content but not relax its labels.
+            self.unseen(stored, &change);
+        }
+    }
+
+    fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<PackedMembers<'_>>) {
+        let Some(old) = old else { return };
+        self.out.key(key);
+        let Some(packed) = packed.filter(|packed| packed.stored.has_members(key)) else {
+            return self.out.value(old.raw);
+        };
+        self.out.open('[');
+        packed.stored.each_member(key, &mut |text| self.out.value(text));
+        self.out.close(']');
+    }
+
+    fn element(&mut self, versions: ElementVersions<'_, '_>) {
+        let ElementVersions { old, new, shown } = versions;
+        let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
+        let known = time_of(old).max(shown_time).unwrap_or(0);
+        let time = match time_of(new) {
+            // Timestamps count seconds, and MISP does not advance them for every change.
+            Some(sent) if sent == known && shown.is_to_server => Some(sent),
+            Some(sent) if sent <= known => None,
+            // MISP servers accept a changed element only if its timestamp is newer.
+            sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
+        };
+
+        if time.is_none() && !new.fields().any(|(key, _)| holds_elements(key)) {
+            return self.out.value(old.raw);
+        }
+
+        self.out.open('{');
+        self.fields(versions, time, None);
+        self.out.close('}');
+    }
+
+    /// Merges a tag list. Clients add tags and remove them explicitly, while a server's list replaces the stored one.
+    fn tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: SenderView<'_>) {
+        let whole = match (old, new, shown.is_to_server) {
+            (_, Some(new), true) => Some(new),
+            (old, None, _) => old,
+            (_, Some(_), false) => None,
+        };
+        if let Some(whole) = whole {
+            return self.out.field(key, whole.raw);
+        }
+
+        let [old_tags, sent] = [old, new].map(|tags| tags.and_then(Value::as_slice).unwrap_or_default());
+        let tags = changed_tags(key, old_tags, sent, shown.fields);
+        // An empty list was added when the event was served, so do not store it.
+        if old.is_some() || !tags.is_empty() {
+            self.out.key(key);
+            self.out.array(tags);
+        }
+    }
+}
+
+fn event_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
+    let event = document.get(WRAPPER).unwrap_or(document);
+    if event.is_object() { Ok(event) } else { Err(not_misp("`Event` is not an object")) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! Updates to an element that is hidden from the sender.
+//!
+//! The update replaces the whole content, so that none is revealed. The labels are kept and can only be tightened, because they
+//! also protect the proposals, notes and references that repeat the old value.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_protocol::ids::ObjectUuid;
+
+use super::{EventMerger, GROUP};
+use crate::formats::misp::labels::{TAG_KEYS, is_true, tag_name};
+use crate::formats::misp::server::new_elements::holds_elements;
+use crate::formats::misp::server::values::uuid_of;
+use crate::values::json::Value;
+
+const DISTRIBUTION: &str = "distribution";
+/// Below this distribution level, a smaller number is stricter.
+const SHARING_GROUP: u8 = 4;
+const INHERITED: u8 = 5;
+const OWN_ORGANISATION: &str = "\"0\"";
+
+impl EventMerger {
+    /// Replaces the content of a hidden element, and keeps its labels and children.
+    pub(super) fn unseen(&mut self, old: &Value<'_>, new: &Value<'_>) {
+        self.out.open('{');
+        if new.get("timestamp").is_none() {
+            self.out.text("timestamp", &self.now.to_string());
+        }
+
+        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !is_kept(key)) {
+            self.newcomers.write_field(key, value, &mut self.out);
+        }
+
+        for (key, value) in old.fields().filter(|(key, _)| is_kept(key)) {
+            self.out.key(key);
+            match new.get(key) {
+                Some(sent) if key == DISTRIBUTION => self.out.value(stricter(value, sent)),
+                Some(sent) if TAG_KEYS.contains(&key) => self.all_tags(value, sent),
+                Some(sent) if holds_elements(key) => self.unseen_members(value, sent),
+                _ => self.out.value(value.raw),
+            }
+        }
+        self.out.close('}');
+    }
+
+    fn all_tags(&mut self, old: &Value<'_>, sent: &Value<'_>) {
+        let (Some(old_tags), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
+        let known: BTreeSet<String> = old_tags.iter().filter_map(tag_name).collect();
+        let is_new =
+            |tag: &&Value<'_>| !is_true(tag.get("deleted")) && tag_name(tag).is_some_and(|name| !known.contains(&name));
+        self.out.array(old_tags.iter().chain(sent.iter().filter(is_new)).map(|tag| tag.raw));
+    }
+
+    /// Merges the children of a hidden element, keeping those that the update omits.
+    fn unseen_members(&mut self, old: &Value<'_>, sent: &Value<'_>) {
+        let (Some(old_members), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
+        let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
+        for member in sent {
+            if let Some(uuid) = uuid_of(member) {
+                by_uuid.entry(uuid).or_insert(member);
+            }
+        }
+
+        self.out.open('[');
+        for member in old_members {
+            match uuid_of(member).and_then(|uuid| by_uuid.remove(&uuid)) {
+                Some(change) => self.unseen(member, change),
+                None => self.out.value(member.raw),
+            }
+        }
+
+        let mut is_new = |member: &&Value<'_>| uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
+        sent.iter().filter(|member| is_new(member)).for_each(|member| self.newcomers.write(member, &mut self.out));
+        self.out.close(']');
+    }
+}
+
+/// Whether a hidden element's field survives an update.
+fn is_kept(key: &str) -> bool {
+    key == DISTRIBUTION || GROUP.contains(&key) || TAG_KEYS.contains(&key) || holds_elements(key)
+}
+
+/// The stricter of two distributions, or "own organisation only" if they cannot be compared.
+fn stricter<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
+    let level = |value: &Value<'_>| value.text_or_number()?.parse::<u8>().ok();
+    match (level(old), level(sent)) {
+        (known, new) if known == new => old.raw,
+        (Some(INHERITED), _) => sent.raw,
+        (_, Some(INHERITED)) => old.raw,
+        (Some(known), Some(new)) if known.max(new) < SHARING_GROUP && new < known => sent.raw,
+        (Some(known), Some(new)) if known.max(new) < SHARING_GROUP => old.raw,
+        _ => OWN_ORGANISATION,
+    }
+}

@@ -1,0 +1,335 @@
+//! Serves events as a MISP server does, by adding the fields that MISP clients expect to the rebuilt document. Submitted events are
+//! read by [`Contribution`].
+//!
+//! The native document is preserved, except for server-specific fields: numeric IDs, the host organisation and the distribution.
+//! The distribution comes from the markings, never from the document.
+
+mod annotation_event;
+mod annotations;
+mod clusters;
+mod conform;
+mod contribution;
+mod criteria;
+mod deleted;
+mod distribution;
+mod document;
+mod draft;
+mod edits;
+mod element;
+mod event_name;
+mod fields;
+mod for_server;
+mod freetext;
+mod galaxies;
+mod history;
+mod index;
+mod index_parts;
+mod local_data;
+mod local_tags;
+mod markings;
+mod merge;
+mod nested_distribution;
+mod new_elements;
+mod number;
+mod outline;
+mod packed;
+mod placeholders;
+mod portable;
+mod portions;
+mod pushed;
+mod raw_writer;
+mod restricted_parts;
+mod revision;
+mod served_event;
+mod sighting;
+mod split;
+mod suricata;
+mod table;
+mod taxonomy;
+mod terms;
+mod tree;
+mod values;
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::publish_share::PublishShare;
+use serde_json::{Value, json};
+
+use crate::formats::format::RebuildError;
+use crate::formats::misp::portions::CONTENT;
+use crate::values::timestamps;
+use element::{ElementContext, set_defaults};
+use fields::{TITLE_MISSING, members_mut, retain, text};
+use markings::EventLabels;
+
+pub use crate::values::timestamps::in_seconds;
+pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event};
+pub use annotations::{Annotation, AnnotationError, AnnotationTarget, Annotator, NewAnnotation, new_annotation_event};
+pub use clusters::{ClusterError, CustomCluster, PushedClusters};
+pub use contribution::{Contribution, Creator};
+pub use criteria::{
+    IndexFeature, IndexSelection, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingCriteria, SortKey,
+    TagCriteria, refuse_unknown,
+};
+pub use deleted::{DELETABLE, DELETED, empty_file, forget_all, forget_deleted, has_file, nothing_said};
+pub use distribution::lower_distribution;
+pub use document::DocumentWriter;
+pub use edits::{ElementAddition, ElementEdit, ElementList};
+pub use event_name::EventName;
+pub use fields::{Fields, is_true};
+pub(crate) use fields::{members, uuid_of};
+pub use for_server::unstamp_deleted_objects;
+pub(crate) use freetext::indicator;
+pub use freetext::{Indicator, indicators};
+pub use galaxies::Galaxies;
+pub use history::EventHistory;
+pub use index::{IndexEntry, PackedEntry};
+pub use index_parts::IndexPart;
+pub use local_data::{is_local, is_unexported};
+pub use merge::{MergeContext, MergeError, MergedEvent, UpdateSender, merge, merge_packed};
+pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
+pub use outline::EventOutline;
+pub use packed::{PackedEvent, PackedServedEvent};
+pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
+pub use portions::EventPortions;
+pub use pushed::{has_push_mark, restore_pushed_distribution};
+pub use revision::{Revision, stated_version};
+pub use served_event::ServedEvent;
+pub use sighting::{ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, pushed_sightings};
+pub use split::{EventMember, SplitEvent, join_event, member_of};
+pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
+pub use suricata::{RULES_HEADING, suricata_rules};
+pub use table::CsvColumns;
+pub use taxonomy::{Taxonomy, TaxonomyError};
+pub use terms::CriteriaError;
+pub use tree::{Element, ElementKind};
+
+pub use self::{
+    AnnotationTarget as Target, CsvColumns as Table, ElementAddition as Addition, ElementEdit as Edit,
+    EventHistory as History, EventOutline as Outline, EventPortions as Portions, IndexFeature as Feature,
+    IndexSelection as Selection, MergeContext as Stamp, MergedEvent as Merged, PackedServedEvent as PackedShown,
+    RestSearchScope as Scope, ResultOrder as Order, SearchCriteria as Criteria, SightingReportSubject as Sighted,
+    UpdateSender as Sender,
+}; // former names
+
+/// An organisation as MISP shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Organisation {
+    /// The organisation's UUID.
+    pub uuid: ObjectUuid,
+    /// Its name.
+    pub name: String,
+}
+
+/// The server-specific information added to a served event.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerContext<'a> {
+    /// The organisation that runs the server.
+    pub host: &'a Organisation,
+    /// The creator to use if the event names none.
+    pub creator: &'a Organisation,
+    /// When the event was stored on this server.
+    pub published: UnixSeconds,
+}
+
+/// Former name of [`ServerContext`].
+#[deprecated = "use `ServerContext`"]
+pub type Shelf<'a> = ServerContext<'a>;
+
+impl ServedEvent {
+    fn completed(
+        share: &PublishShare,
+        document: &[u8],
+        markings: Arc<EventLabels>,
+        context: ServerContext<'_>,
+        numbering: Numbering,
+    ) -> Result<Self, RebuildError> {
+        let fields = event_fields(document)?;
+        let mut groups = served_event::GroupDescriptions::new();
+        for_server::collect_groups(&fields, &mut groups);
+
+        let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
+        event.complete(context, share.version, &markings);
+        event.complete_elements(&markings);
+        event.number_other_elements();
+        conform::conform(&mut event.fields);
+        Ok(event)
+    }
+
+    /// The event's UUID.
+    pub fn uuid(&self) -> &ObjectUuid {
+        &self.uuid
+    }
+
+    /// The event's own fields and lists.
+    pub fn fields(&self) -> &Fields {
+        &self.fields
+    }
+
+    /// Mutable access to the event's fields.
+    pub fn fields_mut(&mut self) -> &mut Fields {
+        &mut self.fields
+    }
+
+    /// `{"Event": {..}}`.
+    pub fn into_document(self) -> Value {
+        // `json!` would copy the whole event.
+        Value::Object([("Event".to_owned(), Value::Object(self.fields))].into_iter().collect())
+    }
+
+    /// The event's objects.
+    pub fn objects(&self) -> impl Iterator<Item = &Fields> {
+        members(&self.fields, "Object")
+    }
+
+    /// All attributes, each with its containing object, if any.
+    pub fn attributes(&self) -> impl Iterator<Item = (Option<&Fields>, &Fields)> {
+        let own = members(&self.fields, "Attribute").map(|attribute| (None, attribute));
+        let inside = self
+            .objects()
+            .flat_map(|object| members(object, "Attribute").map(move |attribute| (Some(object), attribute)));
+        own.chain(inside)
+    }
+
+    /// Keeps only the attributes and objects that `keep` accepts.
+    pub fn retain(&mut self, keep: impl Fn(&Fields) -> bool) {
+        retain(&mut self.fields, "Attribute", &keep);
+        retain(&mut self.fields, "Object", &keep);
+        for object in members_mut(&mut self.fields, "Object") {
+            retain(object, "Attribute", &keep);
+        }
+    }
+
+    /// Keeps only the event-level fields and labels.
+    pub fn retain_metadata(&mut self) {
+        self.fields.retain(|key, _| !CONTENT.contains(&key.as_str()));
+    }
+
+    /// Keeps only what MISP returns to a pushing server: the metadata and two empty lists.
+    pub fn retain_outline(&mut self) {
+        self.retain_metadata();
+        set_defaults(&mut self.fields, ["RelatedEvent", "CryptographicKey"].map(|list| (list, json!([]))));
+    }
+
+    /// Sets the event-level fields that a MISP server would set, and fills in those that clients expect.
+    fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
+        // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
+        let mut host = organisation(context.host);
+        let fields = &mut self.fields;
+        let mut creator = match fields.remove("Orgc") {
+            Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => numbered(creator),
+            _ => organisation(context.creator),
+        };
+        let is_foreign = creator.get("uuid") != host.get("uuid");
+        host.insert("local".into(), true.into());
+        creator.insert("local".into(), (!is_foreign).into());
+
+        // These fields describe the event on this server, so they replace whatever the publisher wrote.
+        let id_of = |organisation: &Fields| organisation.get("id").cloned().unwrap_or_default();
+        let overrides = [
+            ("uuid", self.uuid.hyphenated().into()),
+            ("id", self.numbering.number_of(&self.uuid).to_string().into()),
+            ("org_id", id_of(&host)),
+            ("orgc_id", id_of(&creator)),
+            ("Org", host.into()),
+            ("Orgc", creator.into()),
+            ("timestamp", version.to_string().into()),
+            // Whatever the hub serves was published; this is when it was stored here.
+            ("published", true.into()),
+            ("publish_timestamp", context.published.to_string().into()),
+            ("distribution", markings.container().level().into()),
+            ("sharing_group_id", "0".into()),
+            // Only the creator may edit the event.
+            ("locked", is_foreign.into()),
+        ];
+        fields.extend(overrides.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        fields.retain(|key, _| !["SharingGroup", "sharing_group_uuid"].contains(&key.as_str()));
+
+        // These apply only if the field is absent or withheld.
+        let defaults: [(&str, Value); 8] = [
+            ("info", TITLE_MISSING.into()),
+            ("date", timestamps::date_of(timestamps::in_seconds(version.0)).into()),
+            ("threat_level_id", "4".into()),
+            ("analysis", "0".into()),
+            ("extends_uuid", "".into()),
+            ("proposal_email_lock", false.into()),
+            ("disable_correlation", false.into()),
+            ("protected", Value::Null),
+        ];
+        set_defaults(fields, defaults);
+        add_lists(fields);
+        element::label(fields, markings.container(), None);
+    }
+
+    /// Adds IDs, defaults, label tags and distributions to the event's attributes, objects and reports.
+    fn complete_elements(&mut self, markings: &EventLabels) {
+        let timestamp = self.fields.get("timestamp").cloned().unwrap_or_default();
+        let numbering = &self.numbering;
+        let labels = markings.container();
+        let event_id = numbering.number_of(&self.uuid);
+        let in_event = ElementContext { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
+
+        for attribute in members_mut(&mut self.fields, "Attribute") {
+            element::complete_attribute(attribute, &in_event, markings);
+        }
+        for object in members_mut(&mut self.fields, "Object") {
+            let (uuid, labels) = element::complete_object(object, &in_event, markings);
+            let in_object = ElementContext { object: Some(uuid), labels, ..in_event.clone() };
+            for attribute in members_mut(object, "Attribute") {
+                element::complete_attribute(attribute, &in_object, markings);
+            }
+        }
+
+        // A report needs label tags only if its labels differ from the event's.
+        for report in members_mut(&mut self.fields, "EventReport") {
+            if let Some(uuid) = uuid_of(report)
+                && let Some(report_labels) = markings.of_other(&uuid)
+                && report_labels.tags != labels.tags
+            {
+                element::label(report, report_labels, Some(labels));
+            }
+        }
+
+        nested_distribution::limit(&mut self.fields, markings);
+    }
+}
+
+/// Adds the lists that clients expect in every event, even if empty.
+fn add_lists(event: &mut Fields) {
+    set_defaults(event, CONTENT.map(|list| (list, Value::Array(Vec::new()))));
+    set_defaults(event, [("Galaxy", Value::Array(Vec::new()))]);
+}
+
+fn event_fields(document: &[u8]) -> Result<Fields, RebuildError> {
+    let document: Value = serde_json::from_slice(document).map_err(|_| RebuildError::Number)?;
+    let Value::Object(mut fields) = document else { return Err(RebuildError::Conflict) };
+    Ok(if let Some(Value::Object(event)) = fields.remove("Event") { event } else { fields })
+}
+
+fn organisation(organisation: &Organisation) -> Fields {
+    let fields = [
+        ("id", number_of(&organisation.uuid).to_string()),
+        ("name", organisation.name.clone()),
+        ("uuid", organisation.uuid.hyphenated()),
+    ];
+    fields.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
+}
+
+/// Gives an organisation named in the event a valid UUID and a numeric ID.
+fn numbered(mut organisation: Fields) -> Fields {
+    let uuid = uuid_of(&organisation)
+        .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text(&organisation, "name").as_bytes()]));
+    // Stored events may name a hub by its id.
+    let uuid = portable_uuid(&uuid);
+    organisation.insert("uuid".into(), uuid.hyphenated().into());
+    organisation.insert("id".into(), number_of(&uuid).to_string().into());
+    organisation
+}
+
+fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
+    members(element, "Tag").filter_map(|tag| tag.get("name")?.as_str())
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,109 @@
+//! Placeholders that tell pulling MISP servers that all of an event was deleted or withheld.
+
+use std::borrow::Borrow;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use serde_json::{Value, json};
+
+use super::number::derived_uuid;
+use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text};
+use crate::values::timestamps::date_of;
+
+impl ServedEvent {
+    /// An empty placeholder for an event that the reader may no longer see. It reveals no content, not even the creator.
+    pub fn retired(uuid: ObjectUuid, version: ObjectVersion, context: ServerContext<'_>) -> Self {
+        let mut event = Self::undisclosed(uuid, version);
+        let markings = event.markings.clone();
+        event.complete(context, version, &markings);
+        event.fields.insert("info".into(), DELETED.into());
+        event.fields.insert("Tag".into(), Value::Array(Vec::new()));
+        event.fields.insert("locked".into(), true.into());
+        event
+    }
+
+    /// Whether this portion holds an attribute or report that is not deleted.
+    pub fn has_live_content(&self) -> bool {
+        self.is_all_deleted() == Some(false)
+    }
+
+    /// Adds a comment attribute to a [fully deleted](Self::is_over) event. MISP rejects an event without live content, and would
+    /// keep its old copy.
+    pub fn add_last_word(&mut self) {
+        // A derived UUID, so that every pull yields the same attribute.
+        let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
+        let timestamp = text(&self.fields, "timestamp");
+
+        // The text must stay true if the event gets new content, because servers keep attributes that a later version omits.
+        let notice =
+            format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));
+        let attribute = json!({
+            "id": number_of(&uuid).to_string(),
+            "event_id": self.numbering.number_of(&self.uuid).to_string(),
+            "object_id": "0",
+            "object_relation": null,
+            "uuid": uuid.hyphenated(),
+            "type": "comment",
+            "category": "Other",
+            "value": notice,
+            "comment": "",
+            "to_ids": false,
+            "timestamp": timestamp,
+            "distribution": "5",
+            "sharing_group_id": "0",
+            "deleted": false,
+            "disable_correlation": true,
+            "first_seen": null,
+            "last_seen": null,
+        });
+
+        if let Some(attributes) = self.fields.get_mut("Attribute").and_then(Value::as_array_mut) {
+            attributes.push(attribute);
+        }
+    }
+
+    /// Whether the event has content and all of it is deleted. Stops at the first portion with live content.
+    pub fn is_over(portions: impl IntoIterator<Item = impl Borrow<Self>>) -> bool {
+        let mut portions = portions.into_iter().filter_map(|portion| portion.borrow().is_all_deleted()).peekable();
+        portions.peek().is_some() && portions.all(|is_deleted| is_deleted)
+    }
+
+    /// Whether all attributes and reports in this part of the event are deleted; `None` if it has none.
+    fn is_all_deleted(&self) -> Option<bool> {
+        let is_deleted = |element: &Fields| is_true(element.get("deleted"));
+        let attributes =
+            self.attributes().map(|(object, attribute)| is_deleted(attribute) || object.is_some_and(is_deleted));
+        let mut elements = attributes.chain(members(&self.fields, "EventReport").map(is_deleted)).peekable();
+        elements.peek().is_some().then(|| elements.all(|is_deleted| is_deleted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::formats::misp::server::tests::serve;
+
+    #[test]
+    fn only_where_nothing_lives_there_is_a_last_word() {
+        let attribute = |is_deleted: bool| json!({ "type": "domain", "value": "a.example", "deleted": is_deleted });
+        let gone = json!({ "name": "file", "deleted": true, "Attribute": [attribute(false)] });
+        let object = json!({ "name": "file", "Attribute": [attribute(false)] });
+        let report = json!({ "name": "x", "content": "x", "deleted": false });
+        for (attributes, objects, reports, expected) in [
+            (json!([attribute(true)]), json!([gone]), json!([]), true),
+            (json!([attribute(true), attribute(false)]), json!([]), json!([]), false),
+            (json!([attribute(true)]), json!([object]), json!([]), false),
+            (json!([attribute(true)]), json!([]), json!([report]), false),
+            (json!([]), json!([]), json!([]), false),
+        ] {
+            let mut event = serve(json!({ "Event": {
+                "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x",
+                "Attribute": attributes, "Object": objects, "EventReport": reports,
+            }}));
+            assert_eq!(super::ServedEvent::is_over([&event]), expected, "{event:?}");
+            event.add_last_word();
+            let text = event.into_document().to_string();
+            assert!(text.contains("All that was shared here until 1970-01-01 was deleted."), "{text}");
+        }
+    }
+}

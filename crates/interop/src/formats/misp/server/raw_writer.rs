@@ -1,0 +1,95 @@
+//! Writes a JSON document from raw tokens, preserving their text.
+
+use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
+
+use crate::formats::misp::WRAPPER;
+use crate::values::json::{quoted, write_key};
+
+const PIECE_BYTES: usize = 1 << 20;
+
+/// A JSON writer that inserts commas automatically.
+#[derive(Debug, Default)]
+pub(super) struct RawJsonWriter {
+    /// Earlier output, compressed because the source document is also in memory.
+    pieces: Vec<Box<[u8]>>,
+    text: String,
+}
+
+impl RawJsonWriter {
+    /// Starts a document with `{"Event":{`. [`RawJsonWriter::end_event`] closes it.
+    pub(super) fn event() -> Self {
+        Self { pieces: Vec::new(), text: format!("{{\"{WRAPPER}\":{{") }
+    }
+
+    pub(super) fn end_event(mut self) -> Self {
+        self.text.push_str("}}");
+        self
+    }
+
+    pub(super) fn open(&mut self, bracket: char) {
+        self.separate();
+        self.compress();
+        self.text.push(bracket);
+    }
+
+    pub(super) fn close(&mut self, bracket: char) {
+        self.text.push(bracket);
+    }
+
+    /// Writes an array of values that are already JSON.
+    pub(super) fn array<'v>(&mut self, members: impl IntoIterator<Item = &'v str>) {
+        self.open('[');
+        members.into_iter().for_each(|member| self.value(member));
+        self.close(']');
+    }
+
+    pub(super) fn key(&mut self, key: &str) {
+        self.separate();
+        write_key(key, &mut self.text);
+        self.text.push(':');
+    }
+
+    pub(super) fn value(&mut self, raw: &str) {
+        self.separate();
+        self.compress();
+        self.text.push_str(raw);
+    }
+
+    pub(super) fn field(&mut self, key: &str, raw: &str) {
+        self.key(key);
+        self.value(raw);
+    }
+
+    pub(super) fn text(&mut self, key: &str, text: &str) {
+        self.field(key, &quoted(text));
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        self.finish_in(Vec::new())
+    }
+
+    /// Returns the text, reusing the allocation of `buffer`.
+    pub(super) fn finish_in(self, mut buffer: Vec<u8>) -> Vec<u8> {
+        buffer.clear();
+        for piece in self.pieces {
+            buffer.extend(decompress_size_prepended(&piece).expect("a block compressed by this process is valid"));
+        }
+        buffer.extend_from_slice(self.text.as_bytes());
+        buffer
+    }
+
+    /// Call only right before writing a token, because the end of the uncompressed text decides where commas go.
+    fn compress(&mut self) {
+        if self.text.len() > PIECE_BYTES {
+            self.pieces.push(compress_prepend_size(self.text.as_bytes()).as_slice().into());
+            self.text.clear();
+        }
+    }
+
+    fn separate(&mut self) {
+        // No JSON value ends with `{`, `[` or `:`, so any other last character calls for a comma.
+        if !self.text.is_empty() && !self.text.ends_with(['{', '[', ':']) {
+            self.text.push(',');
+        }
+    }
+}

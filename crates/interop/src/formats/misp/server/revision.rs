@@ -1,0 +1,270 @@
+//! Edits that `events/edit` cannot express: adding notes, proposals and clusters, and removing elements permanently. All other
+//! tokens of the stored event are preserved.
+
+use std::collections::{HashMap, HashSet};
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::raw_writer::RawJsonWriter;
+use super::values::{event_of, time_of, uuid_of};
+use super::{ElementKind, Fields};
+use crate::formats::format::ParseError;
+use crate::formats::misp::WRAPPER;
+use crate::values::json::{Value, parse_large};
+
+type ElementKey = (ElementKind, ObjectUuid);
+
+/// A document has one event, whatever its UUID.
+const EVENT: ElementKey = (ElementKind::Event, ObjectUuid([0; 16]));
+
+/// Changes that are applied together, in one pass over the document.
+#[derive(Clone, Debug, Default)]
+pub struct Revision {
+    updated: HashMap<ElementKey, Fields>,
+    /// New elements as JSON text, by parent.
+    added: HashMap<ElementKey, Vec<(ElementKey, String)>>,
+    removed: HashSet<ElementKey>,
+}
+
+impl Revision {
+    /// Whether it changes nothing.
+    pub fn is_empty(&self) -> bool {
+        self.updated.is_empty() && self.added.is_empty() && self.removed.is_empty()
+    }
+
+    /// Sets these fields of an element. Its other fields and its children stay.
+    pub fn update(&mut self, kind: ElementKind, uuid: ObjectUuid, fields: Fields) {
+        self.updated.entry(key(kind, uuid)).or_default().extend(fields);
+    }
+
+    /// Sets the event's `timestamp`.
+    pub fn set_version(&mut self, version: ObjectVersion) {
+        self.update(EVENT.0, EVENT.1, Fields::from_iter([("timestamp".to_owned(), version.to_string().into())]));
+    }
+
+    /// Adds an element to a parent. If the parent has one with that identity, that one stays: it may be hidden from the sender,
+    /// and replacing it would drop its labels.
+    pub fn add(&mut self, (parent_kind, parent): (ElementKind, ObjectUuid), kind: ElementKind, fields: Fields) {
+        if let Some(uuid) = kind.identity(&fields) {
+            let text = serde_json::Value::Object(fields).to_string();
+            self.added.entry(key(parent_kind, parent)).or_default().push(((kind, uuid), text));
+        }
+    }
+
+    /// Removes an element with its children.
+    pub fn remove(&mut self, kind: ElementKind, uuid: ObjectUuid) {
+        self.removed.insert((kind, uuid));
+    }
+
+    /// Adds the analyst data of an earlier version: MISP servers push it separately, so their next version lacks it.
+    ///
+    /// # Errors
+    /// Fails if the document is not strict JSON.
+    pub fn keep_analyst_data(&mut self, earlier: &[u8]) -> Result<(), ParseError> {
+        self.copy_analyst_data(earlier, &|_| true)
+    }
+
+    /// Adds the analyst data that a client put into an event. Entries with an `id` were served earlier, and are skipped.
+    ///
+    /// # Errors
+    /// Fails if the document is not strict JSON.
+    pub fn add_new_analyst_data(&mut self, change: &[u8]) -> Result<(), ParseError> {
+        self.copy_analyst_data(change, &|element| element.get("id").is_none())
+    }
+
+    fn copy_analyst_data(&mut self, document: &[u8], is_wanted: &dyn Fn(&Value<'_>) -> bool) -> Result<(), ParseError> {
+        if ElementKind::ANALYST_DATA.iter().any(|kind| mentions(document, kind.key())) {
+            let document = parse_large(document)?;
+            each_element(event_of(&document), &mut |parent, (kind, uuid), element| {
+                if kind.is_analyst_data() && is_wanted(element) {
+                    self.added.entry(parent).or_default().push(((kind, uuid), element.raw.to_owned()));
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// The revised document, as `{"Event": {..}}`.
+    ///
+    /// # Errors
+    /// Fails if the document is not strict JSON.
+    pub fn apply(&self, document: &[u8]) -> Result<Vec<u8>, ParseError> {
+        let document = parse_large(document)?;
+        let mut out = RawJsonWriter::default();
+        out.open('{');
+        out.key(WRAPPER);
+        self.write_element(EVENT, event_of(&document), &mut out);
+        out.close('}');
+        Ok(out.finish())
+    }
+
+    /// Writes an element of the stored document and its children, with this revision's changes applied.
+    fn write_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
+        let updated = self.updated.get(&key);
+        let added = self.added.get(&key).map(Vec::as_slice).unwrap_or_default();
+        let is_updated = |name: &str| updated.is_some_and(|fields| fields.contains_key(name));
+        let has_additions = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
+        let (own_kind, _) = key;
+        let child_kinds = own_kind.children().iter().copied();
+
+        // Copy the fields that stay, descending into lists of child elements.
+        out.open('{');
+        for (name, value) in element.fields().filter(|(name, _)| !is_updated(name)) {
+            out.key(name);
+            match child_kinds.clone().find(|kind| kind.key() == name) {
+                Some(kind) if value.is_array() || (value.raw == "null" && has_additions(kind)) => {
+                    self.write_list(kind, Some(value), added, out);
+                }
+                _ => out.value(value.raw),
+            }
+        }
+
+        if let Some(fields) = updated {
+            for (name, value) in fields {
+                out.field(name, &value.to_string());
+            }
+        }
+
+        // Create the lists that the element lacks for its new children.
+        for kind in child_kinds {
+            let has_list = element.get(kind.key()).is_some() || is_updated(kind.key());
+            if !has_list && has_additions(kind) {
+                out.key(kind.key());
+                self.write_list(kind, None, added, out);
+            }
+        }
+        out.close('}');
+    }
+
+    /// Writes a list of elements of one `kind`: the stored ones that are not removed, then the `added` ones that it
+    /// lacks.
+    fn write_list(
+        &self,
+        kind: ElementKind,
+        list: Option<&Value<'_>>,
+        added: &[(ElementKey, String)],
+        out: &mut RawJsonWriter,
+    ) {
+        let added = added.iter().filter(|((added_kind, _), _)| *added_kind == kind);
+        let mut missing: HashSet<ElementKey> = added.clone().map(|(key, _)| *key).collect();
+
+        out.open('[');
+        for member in list.into_iter().flat_map(Value::members) {
+            match identity(kind, &member) {
+                Some(key) if self.removed.contains(&key) => {}
+                Some(key) => {
+                    // The stored element wins over an added one, because replacing it would drop its labels.
+                    missing.remove(&key);
+                    self.write_element(key, &member, out);
+                }
+                None => out.value(member.raw),
+            }
+        }
+
+        for (key, text) in added {
+            if missing.remove(key) {
+                out.value(text);
+            }
+        }
+        out.close(']');
+    }
+}
+
+/// The `timestamp` that a document gives its event.
+pub fn stated_version(document: &[u8]) -> Option<ObjectVersion> {
+    time_of(event_of(&parse_large(document).ok()?)).map(ObjectVersion)
+}
+
+/// Visits each element below an event with its parent's key and its own, parents first.
+pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
+    fn visit_children(
+        parent: ElementKey,
+        element: &Value<'_>,
+        visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>),
+    ) {
+        for &kind in parent.0.children() {
+            for member in element.get(kind.key()).into_iter().flat_map(Value::members) {
+                if let Some(key) = identity(kind, &member) {
+                    visit(parent, key, &member);
+                    visit_children(key, &member, visit);
+                }
+            }
+        }
+    }
+
+    visit_children(EVENT, event, visit);
+}
+
+/// A cheap substring check that avoids parsing most documents a second time.
+pub(super) fn mentions(document: &[u8], text: &str) -> bool {
+    std::str::from_utf8(document).is_ok_and(|document| document.contains(text))
+}
+
+fn key(kind: ElementKind, uuid: ObjectUuid) -> ElementKey {
+    if kind == ElementKind::Event { EVENT } else { (kind, uuid) }
+}
+
+fn identity(kind: ElementKind, element: &Value<'_>) -> Option<ElementKey> {
+    let uuid = match kind {
+        ElementKind::Proposal => kind.identity(&serde_json::from_str(element.raw).ok()?),
+        _ => uuid_of(element),
+    };
+    Some((kind, uuid?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn uuid(number: u8) -> ObjectUuid {
+        ObjectUuid([number; 16])
+    }
+
+    /// Replaces `#1` to `#4` by UUIDs.
+    fn text(template: &str) -> String {
+        (1..=4)
+            .fold(template.to_owned(), |text, number| text.replace(&format!("#{number}"), &uuid(number).hyphenated()))
+    }
+
+    fn fields(value: serde_json::Value) -> Fields {
+        serde_json::from_value(value).unwrap()
+    }
+
+    fn applied(revision: &Revision, template: &str) -> String {
+        String::from_utf8(revision.apply(text(template).as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_revision_changes_what_it_names_and_keeps_every_other_token() {
+        let mut revision = Revision::default();
+        revision.set_version(ObjectVersion(8));
+        revision.remove(ElementKind::Attribute, uuid(1));
+        revision.add((ElementKind::Attribute, uuid(2)), ElementKind::Note, fields(json!({ "uuid": text("#3") })));
+        let before = r##"{"timestamp":7,"z":1e3,"Object":[{"uuid":"#4","Attribute":[{"uuid":"#1"},{"uuid":"#2","v":"\u00e9"},7]}]}"##;
+        let after = r##"{"Event":{"z":1e3,"Object":[{"uuid":"#4","Attribute":[{"uuid":"#2","v":"\u00e9","Note":[{"uuid":"#3"}]},7]}],"timestamp":"8"}}"##;
+        assert_eq!(applied(&revision, before), text(after));
+    }
+
+    #[test]
+    fn adding_never_replaces_an_element_and_updating_keeps_its_labels() {
+        let before = r##"{"Event":{"Note":[{"uuid":"#1","Tag":[{"name":"tlp:red"}],"note":"old"}]}}"##;
+        let new = fields(json!({ "uuid": text("#1"), "note": "new" }));
+        let mut revision = Revision::default();
+        revision.add(EVENT, ElementKind::Note, new);
+        assert_eq!(applied(&revision, before), text(before));
+        revision.update(ElementKind::Note, uuid(1), fields(json!({ "note": "new" })));
+        assert_eq!(applied(&revision, before), text(&before.replace("old", "new")));
+    }
+
+    #[test]
+    fn analyst_data_is_kept_where_its_parent_still_is() {
+        let earlier =
+            r##"{"Attribute":[{"uuid":"#1","Note":[{"uuid":"#3"}]},{"uuid":"#2","Opinion":[{"uuid":"#4"}]}]}"##;
+        let mut revision = Revision::default();
+        revision.keep_analyst_data(text(earlier).as_bytes()).unwrap();
+        let kept = r##"{"Event":{"Attribute":[{"uuid":"#2","Opinion":[{"uuid":"#4"}]}]}}"##;
+        assert_eq!(applied(&revision, r##"{"Attribute":[{"uuid":"#2"}]}"##), text(kept));
+    }
+}

@@ -1,0 +1,153 @@
+//! Separates an event's attributes and objects from the rest of its document, and joins them again. Tokens keep their text.
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{PathStep, Unit};
+
+use super::edits::ElementList;
+use super::raw_writer::RawJsonWriter;
+use super::values::{event_of, uuid_of};
+use crate::formats::format::ParseError;
+use crate::formats::misp::victims::AttackTargets;
+use crate::formats::misp::wrapper::WRAPPER;
+use crate::values::json::parse_large;
+
+const LISTS: [ElementList; 2] = [ElementList::Attributes, ElementList::Objects];
+
+/// An event document, taken apart.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SplitEvent<'a> {
+    /// The document with empty lists of attributes and objects.
+    pub outline: Vec<u8>,
+    /// The event's title.
+    pub title: String,
+    /// The attributes and objects, in document order.
+    pub members: Vec<EventMember<'a>>,
+}
+
+/// An attribute or object that is listed directly in its event.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct EventMember<'a> {
+    /// The list that contains it.
+    pub list: ElementList,
+    /// Its UUID, if it has a valid one.
+    pub uuid: Option<ObjectUuid>,
+    /// Whether it names another element as the target of an attack, which can make that element a victim.
+    pub names_target: bool,
+    /// Its JSON text.
+    pub text: &'a str,
+}
+
+impl<'a> SplitEvent<'a> {
+    /// Separates an event's attributes and objects from the rest of its document, the outline.
+    ///
+    /// Returns `None` if [`join_event`] could not restore the event: it is malformed, or has fields beside its
+    /// wrapper.
+    pub fn of(document: &'a [u8]) -> Option<Self> {
+        let document = parse_large(document).ok()?;
+        let event = event_of(&document);
+        let has_fields_beside_wrapper = document.get(WRAPPER).is_some() && document.fields().count() > 1;
+        if !event.is_object() || has_fields_beside_wrapper {
+            return None;
+        }
+
+        let mut outline = RawJsonWriter::event();
+        let mut members = Vec::new();
+        for (key, value) in event.fields() {
+            match list_named(key) {
+                Some(list) if value.is_array() => {
+                    // An empty list marks where the members belong.
+                    outline.field(key, "[]");
+                    for member in value.members() {
+                        let names_target = AttackTargets::are_named_by(&member);
+                        members.push(EventMember { list, uuid: uuid_of(&member), names_target, text: member.raw });
+                    }
+                }
+                Some(_) => return None,
+                None => outline.field(key, value.raw),
+            }
+        }
+
+        let title = event.text_at("info").unwrap_or_default().into_owned();
+        Some(Self { outline: outline.end_event().finish(), title, members })
+    }
+}
+
+/// Puts members into the outline of a [`SplitEvent`]. A `version` replaces the event's timestamp.
+///
+/// # Errors
+/// Fails if the outline is not strict JSON.
+pub fn join_event(
+    outline: &[u8],
+    version: Option<ObjectVersion>,
+    members: &[(ElementList, &str)],
+) -> Result<Vec<u8>, ParseError> {
+    let outline = parse_large(outline)?;
+    let event = event_of(&outline);
+    let members_of =
+        |list: ElementList| members.iter().filter(move |(member_list, _)| *member_list == list).map(|(_, text)| *text);
+
+    let mut out = RawJsonWriter::event();
+    if let Some(version) = version {
+        out.text("timestamp", &version.to_string());
+    }
+
+    // Copy the outline, filling its empty lists of attributes and objects.
+    for (key, value) in event.fields() {
+        if key == "timestamp" && version.is_some() {
+            continue;
+        }
+        out.key(key);
+        match list_named(key) {
+            Some(list) => out.array(members_of(list)),
+            None => out.value(value.raw),
+        }
+    }
+
+    // Append the lists that have members but are not in the outline.
+    for list in LISTS {
+        if event.get(list.key()).is_none() && members_of(list).next().is_some() {
+            out.key(list.key());
+            out.array(members_of(list));
+        }
+    }
+    Ok(out.end_event().finish())
+}
+
+/// The UUID of the [`EventMember`] that contains a unit. `None` for other units, and if an earlier member has the same UUID.
+pub fn member_of(unit: &Unit) -> Option<ObjectUuid> {
+    let path = match unit.attributes.first()?.path.as_slice() {
+        [PathStep::Key(wrapper), inside @ ..] if wrapper == WRAPPER => inside,
+        path => path,
+    };
+    match path {
+        [PathStep::Key(list), PathStep::Uuid(uuid), ..] => list_named(list).map(|_| ObjectUuid(*uuid)),
+        _ => None,
+    }
+}
+
+fn list_named(key: &str) -> Option<ElementList> {
+    LISTS.into_iter().find(|list| list.key() == key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn joining_restores_the_document_and_adds_missing_lists() {
+        let document = br#"{"Event":{"timestamp":7,"Attribute":[{"v":"\u00e9"},1e3],"info":"x"}}"#;
+        let split = SplitEvent::of(document).unwrap();
+        let members = Vec::from_iter(split.members.iter().map(|member| (member.list, member.text)));
+        assert_eq!(join_event(&split.outline, None, &members).unwrap(), document);
+        let next = join_event(&split.outline, Some(ObjectVersion(8)), &[(ElementList::Objects, "{}")]).unwrap();
+        assert_eq!(next, br#"{"Event":{"timestamp":"8","Attribute":[],"info":"x","Object":[{}]}}"#);
+    }
+
+    #[test]
+    fn a_document_that_would_lose_content_is_not_split() {
+        assert!(SplitEvent::of(br#"{"Event":{},"Tag":[{"name":"tlp:red"}]}"#).is_none());
+        assert!(SplitEvent::of(br#"{"Event":{"Attribute":{"value":"x"}}}"#).is_none());
+    }
+}

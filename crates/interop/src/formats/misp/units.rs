@@ -1,0 +1,436 @@
+//! Walks a MISP event and cuts it into units.
+//!
+//! A unit starts at a known key directly inside another unit's element. The members of an array are therefore either all separate
+//! units, in order, or all part of one unit.
+//!
+//! A field stays in its element's unit only if [`MispModel::field`] knows it. Any other gets a unit limited to the owning organisation.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use crate::formats::format::{ParseError, Warning};
+use crate::formats::misp::element_labels::{ListContext, labels_of, unit_kind};
+use crate::formats::misp::foreign::{EventIdentity, ForeignReason};
+use crate::formats::misp::labels::{self, is_nothing, sharing_group};
+use crate::formats::misp::not_misp;
+use crate::formats::misp::references::ReferencedLabels;
+use crate::formats::misp::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
+use crate::formats::misp::steps::MispStepAllocator;
+use crate::formats::misp::victims::AttackTargets;
+use crate::values::json::{Kind, Value};
+use crate::values::labelling::{StatedHandling, printable};
+
+#[derive(Default)]
+pub(super) struct EventSplitter {
+    path: Path,
+    /// The container, followed by the units of the current top-level element, which may still receive fields.
+    open: Vec<Unit>,
+    done: Units,
+    warnings: Vec<Warning>,
+    referenced: ReferencedLabels,
+    attacked: AttackTargets,
+    identity: EventIdentity,
+    /// Unknown fields that were reported, by place and key.
+    unknown: BTreeSet<(&'static str, String)>,
+    /// Reasons for foreign elements that were reported.
+    foreign: BTreeSet<ForeignReason>,
+    /// The number of list members that are not valid elements.
+    misfits: usize,
+    /// Total size of all paths in bytes. `paths_done` excludes the current top-level element.
+    paths: u64,
+    paths_done: u64,
+}
+
+/// Maximum number of invalid list members. A few are held for review, but a small document could contain millions.
+const MISFITS_MAX: usize = 1_000;
+/// Maximum number of units in a top-level element, such as an object with its attributes, which is held in memory as a whole.
+pub(super) const ELEMENT_UNITS_MAX: usize = 1 << 15;
+/// Maximum total size of the paths in a top-level element.
+const ELEMENT_PATHS_BYTES_MAX: u64 = 128 << 20;
+
+const UNKNOWN_FIELDS_NAMED_MAX: usize = 20;
+
+const CONTAINER: usize = 0;
+
+/// The element being processed, with the unit that receives its fields and its effective labels.
+#[derive(Clone, Copy)]
+struct CurrentElement<'e> {
+    value: &'e Value<'e>,
+    model: MispModel,
+    /// Whether this record is embedded in another element, as an organisation or a reference's target is.
+    is_part: bool,
+    unit: usize,
+    labels: &'e StatedHandling,
+    marking: &'e Marking,
+}
+
+impl EventSplitter {
+    pub(super) fn finish(self) -> (Units, Vec<Warning>) {
+        let mut open = self.open.into_iter();
+        let mut done = self.done;
+        let container = open.next();
+        done.extend(open);
+        (if let Some(container) = container { done.behind(container) } else { done }, self.warnings)
+    }
+
+    /// Cuts a whole document into units, and returns the event's marking.
+    ///
+    /// `event` is the value of the document's `Event` wrapper, or `document` itself if there is no wrapper.
+    pub(super) fn document(
+        &mut self,
+        document: &Value<'_>,
+        event: &Value<'_>,
+        uuid: ObjectUuid,
+        identity: EventIdentity,
+    ) -> Result<Marking, ParseError> {
+        let is_wrapped = !std::ptr::eq(document, event);
+        let wrapper_labels =
+            if is_wrapped { labels::beside_event(document, &mut self.warnings) } else { StatedHandling::default() };
+        let labels = labels::of(event, "event", &wrapper_labels, &mut self.warnings)?;
+
+        // An element's marking can depend on other elements, so find attack targets and referenced elements first.
+        self.attacked = AttackTargets::in_event(event);
+        self.identity = identity;
+        let context =
+            ListContext { element: event, labels: &labels, attacked: &self.attacked, event: Some(&self.identity) };
+        self.referenced = ReferencedLabels::in_event(&context)?;
+
+        // The container unit takes the event's own fields.
+        let marking = labels.marking()?;
+        let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
+        let model = MispModel::Event;
+        let element = CurrentElement { value: event, model, is_part: false, unit, labels: &labels, marking: &marking };
+        if !is_wrapped {
+            self.fields(&element)?;
+            return Ok(marking);
+        }
+
+        // Anything next to the wrapper is not part of MISP's format.
+        for (key, value) in document.fields() {
+            self.path.push(PathStep::Key(key.into()));
+            if std::ptr::eq(value, event) {
+                self.fields(&element)?
+            } else {
+                self.unknown(value, key, "document", &element)?
+            }
+            self.path.pop();
+        }
+        Ok(marking)
+    }
+
+    /// Assigns each field to the element's unit or to a new unit, depending on its key.
+    fn fields(&mut self, element: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let members = match &element.value.kind {
+            Kind::Object(members) if !members.is_empty() => members,
+            _ => return self.keep(element.value, element.unit),
+        };
+        for (key, member) in members {
+            self.path.push(PathStep::Key(key.as_ref().into()));
+            self.field(member, key, element)?;
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    /// Assigns one field of `parent` to a unit, by comparing its JSON type with what MISP's format has under this
+    /// `key`.
+    ///
+    /// Whatever the format does not describe is held for review, or stays within the owning organisation.
+    fn field(&mut self, value: &Value<'_>, key: &str, parent: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let expected = parent.model.field(key);
+        let list_model = MispModel::of_list(key);
+        let is_group = key == "SharingGroup";
+
+        // MISP fills `authors` with the login of the user, which is as private as the creator's address.
+        let is_author_login = parent.model == MispModel::AnalystData && key == "authors" && value.raw.contains('@');
+        if key == CREATOR_EMAIL || is_author_login {
+            return self.local(value, key, parent);
+        }
+
+        // An empty value under a known key reveals nothing.
+        if is_nothing(value) && (expected.is_some() || list_model.is_some() || is_group) {
+            return self.keep(value, parent.unit);
+        }
+
+        match (&value.kind, expected, list_model) {
+            // The value has the form that the format expects.
+            (Kind::Scalar, Some(MispFieldKind::Scalar | MispFieldKind::Record(_)), None) => {
+                self.keep(value, parent.unit)
+            }
+            (_, Some(MispFieldKind::Open), _) => self.open_field(value, key, parent),
+            (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !parent.is_part || model == MispModel::Tag => {
+                self.list(value, key, model, parent)
+            }
+            (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => self.part(value, key, model, None, parent),
+            (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
+                // Discard warnings, because the original element has already reported them.
+                let copy_labels = labels::of(value, "copy", parent.labels, &mut Vec::new())?;
+                self.part(value, key, model, Some(copy_labels), parent)
+            }
+            (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
+                self.parts(value, key, model, parent)
+            }
+            (Kind::Object(_), ..) if is_group => self.group(value, parent),
+
+            // The value is only for the users of its server.
+            (_, Some(MispFieldKind::Local), _) => self.local(value, key, parent),
+            // The lists in a copy have the markings of another event.
+            (_, _, Some(_)) if parent.is_part => self.local(value, key, parent),
+
+            // The value does not fit the format.
+            (_, _, Some(model)) if model != MispModel::Tag && has_lists(parent.model) => {
+                self.misshapen(value, key, parent)
+            }
+            _ => self.unknown(value, key, parent.model.name(), parent),
+        }
+    }
+
+    /// Holds a malformed element list for review, because any labels in it cannot be located.
+    fn misshapen(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+        self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
+        let marking = outer.labels.and(&StatedHandling::held()).marking()?;
+        let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
+        self.keep(member, unit)
+    }
+
+    /// Handles a free-form field, which gets its own unit only if it contains labels.
+    fn open_field(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let unit = match labels::inside(member, "field", outer.labels, &mut self.warnings)? {
+            Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
+            None => outer.unit,
+        };
+        self.keep(member, unit)
+    }
+
+    /// Adds an embedded record, which gets its own unit only if it is more restricted.
+    ///
+    /// `copy_labels` are the record's own labels, if it is a copy of another element.
+    fn part(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        model: MispModel,
+        copy_labels: Option<StatedHandling>,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let part = CurrentElement { value: member, model, is_part: true, ..*outer };
+        let nested_labels =
+            labels::inside(member, "field", copy_labels.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
+        let Some(labels) = nested_labels.or(copy_labels) else { return self.fields(&part) };
+
+        let marking = labels.marking()?;
+        if marking == *outer.marking && outer.unit != CONTAINER {
+            return self.fields(&part);
+        }
+
+        let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
+        self.fields(&CurrentElement { unit, labels: &labels, marking: &marking, ..part })
+    }
+
+    fn parts(
+        &mut self,
+        list: &Value<'_>,
+        key: &str,
+        model: MispModel,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let mut steps = MispStepAllocator::default();
+        for member in list.members() {
+            self.path.push(steps.next(&member, outer.marking, None));
+            match member.kind {
+                Kind::Object(_) => self.part(&member, key, model, None, outer)?,
+                _ => self.unknown(&member, key, outer.model.name(), outer)?,
+            }
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    /// Gives each member of a list of elements, such as `Attribute`, a unit with its own marking, and descends into
+    /// it.
+    fn list(
+        &mut self,
+        list: &Value<'_>,
+        key: &str,
+        model: MispModel,
+        parent: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let mut steps = MispStepAllocator::default();
+        let kind = unit_kind(model);
+        let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
+
+        for member in list.members() {
+            let member = &*member;
+            if kind != UnitKind::Tag && !member.is_object() {
+                self.misfits += 1;
+            }
+            if self.misfits > MISFITS_MAX {
+                return Err(not_misp("its lists contain too many values that are not elements"));
+            }
+
+            let labels = self.resolve_member_labels(member, model, &place, parent)?;
+            let mut marking = labels.marking()?;
+            if marking == *parent.marking {
+                // Share the parent's allocation, because later passes compare shared markings by pointer.
+                marking = parent.marking.clone();
+            }
+
+            let step = steps.next(member, &marking, Some(parent.marking));
+            let uuid = labels::uuid_at(member, "uuid");
+            let unit = self.open(kind, type_name(member, key, kind), uuid, &marking);
+            self.path.push(step);
+            let element =
+                CurrentElement { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
+            self.fields(&element)?;
+            self.path.pop();
+
+            // A top-level element is complete now, so its units can receive no more fields.
+            if parent.unit == CONTAINER {
+                self.done.extend(self.open.drain(CONTAINER + 1..));
+                self.paths_done = self.paths;
+            }
+        }
+        Ok(())
+    }
+
+    /// Combines a list member's own labels with those of its parent and of the elements that it refers to.
+    fn resolve_member_labels(
+        &mut self,
+        member: &Value<'_>,
+        model: MispModel,
+        place: &str,
+        parent: &CurrentElement<'_>,
+    ) -> Result<StatedHandling, ParseError> {
+        let event = if parent.unit == CONTAINER { Some(&self.identity) } else { None };
+        let context = ListContext { element: parent.value, labels: parent.labels, attacked: &self.attacked, event };
+        let labels = labels_of(member, model, place, &context, &mut self.warnings)?;
+
+        // Warn about members that belong elsewhere, once for each reason.
+        if let Some(reason) = context.foreign(member, model)
+            && self.foreign.insert(reason)
+        {
+            self.warnings.push(match reason {
+                ForeignReason::OtherEvent => Warning::OfOtherEvent,
+                ForeignReason::Detached => Warning::Detached,
+            });
+        }
+
+        // References, notes and proposals can repeat the value of their target, so its labels apply too.
+        if unit_kind(model) == UnitKind::Other {
+            return Ok(self.referenced.with_target_labels(labels, member));
+        }
+        Ok(labels)
+    }
+
+    /// Limits a sharing group's description to its members. If the group has no UUID, the description is not shared.
+    fn group(&mut self, member: &Value<'_>, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let labels = outer.labels.clone().limited_to(sharing_group(outer.value).into_iter().collect());
+        let marking = labels.marking()?;
+        let unit = self.open(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
+        let model = MispModel::SharingGroup;
+        self.fields(&CurrentElement { value: member, model, is_part: true, unit, labels: &labels, marking: &marking })
+    }
+
+    /// Puts a field into a unit limited to the owning organisation.
+    fn local(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let marking = outer.labels.clone().own_organisation_only().marking()?;
+        let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
+        self.keep(member, unit)
+    }
+
+    /// Limits an unknown or malformed field to the owning organisation, where any labels inside it still apply.
+    fn unknown(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        place: &'static str,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let named = self.unknown.len();
+        if named <= UNKNOWN_FIELDS_NAMED_MAX && !is_nothing(member) && self.unknown.insert((place, printable(key))) {
+            self.warnings.push(if named < UNKNOWN_FIELDS_NAMED_MAX {
+                Warning::UnknownField { field: printable(key), place }
+            } else {
+                Warning::MoreUnknownFields
+            });
+        }
+
+        let inside = labels::inside(member, "field", outer.labels, &mut self.warnings)?;
+        self.local(member, key, &CurrentElement { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
+    }
+
+    fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
+        self.open.push(Unit { kind, type_name, uuid, marking: marking.clone(), attributes: Vec::new() });
+        self.open.len() - 1
+    }
+
+    /// Adds a JSON value to the open unit with index `unit`, as one attribute for each leaf.
+    fn keep(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
+        match &value.kind {
+            Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
+                let mut steps = MispStepAllocator::default();
+
+                // All members go into the same unit, so one marking serves to number them all.
+                let marking = Marking::unlabelled();
+                for member in value.members() {
+                    self.path.push(steps.next(&member, &marking, None));
+                    self.keep(&member, unit)?;
+                    self.path.pop();
+                }
+            }
+            Kind::Object(members) if !members.is_empty() => {
+                for (key, member) in members {
+                    self.path.push(PathStep::Key(key.as_ref().into()));
+                    self.keep(member, unit)?;
+                    self.path.pop();
+                }
+            }
+
+            // Empty arrays and objects are leaves too, so that rebuilding restores them.
+            Kind::Array(_) | Kind::Long(_) => self.put(unit, "[]")?,
+            Kind::Object(_) => self.put(unit, "{}")?,
+            Kind::Scalar => self.put(unit, value.raw)?,
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, unit: usize, token: &str) -> Result<(), ParseError> {
+        let Some(attributes) = self.open.get_mut(unit).map(|unit| &mut unit.attributes) else { return Ok(()) };
+        attributes.push(Attribute { path: self.path.clone(), value: token.to_owned() });
+        // A long key occurs once in the text, but is copied for each value below it.
+        self.paths += path_bytes(&self.path);
+        let is_overfull = attributes.len() > UNIT_ATTRIBUTES_MAX
+            || self.open.len() > ELEMENT_UNITS_MAX
+            || self.paths - self.paths_done > ELEMENT_PATHS_BYTES_MAX
+            || self.paths > OBJECT_PATHS_BYTES_MAX;
+        if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
+    }
+}
+
+const fn has_lists(model: MispModel) -> bool {
+    matches!(model, MispModel::Event | MispModel::Attribute | MispModel::Object)
+}
+
+/// The unit's MISP type name. It is never a value, and its length is bounded.
+fn type_name(member: &Value<'_>, key: &str, kind: UnitKind) -> String {
+    let field = match kind {
+        UnitKind::Attribute => "type",
+        UnitKind::Object => "name",
+        UnitKind::Tag => return "tag".to_owned(),
+        _ => return key.to_owned(),
+    };
+    short_name(&member.text_at(field).unwrap_or_default(), "unknown")
+}
+
+fn short_name(text: &str, otherwise: &str) -> String {
+    let is_name = !text.is_empty() && text.len() <= TYPE_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic());
+    if is_name { text.to_owned() } else { otherwise.to_owned() }
+}
+
+/// Maximum length of a type name in MISP's database.
+const TYPE_BYTES_MAX: usize = 100;

@@ -1,0 +1,83 @@
+//! An event inside its JSON document, with or without the `Event` wrapper.
+
+use cresset_protocol::object::cti::{Attribute, PathStep, UnitKind};
+use cresset_protocol::object::units::{UnitRef, Units};
+use cresset_protocol::object::view::VerifiedView;
+
+use super::generalised::GeneralisedValues;
+use crate::formats::format::{ParseError, RebuildError};
+use crate::values::json::{DocumentBuilder, Kind, Value};
+
+pub(super) const WRAPPER: &str = "Event";
+
+/// Every event has at least one of these fields, and no other MISP or STIX document has any at the top level.
+pub(super) const EVENT_FIELDS: [&str; 3] = ["info", "threat_level_id", "analysis"];
+
+/// Elements that MISP also exports separately. They have no marking without their event.
+const ELEMENTS: [&str; 8] =
+    ["Attribute", "Object", "ShadowAttribute", "Note", "Opinion", "Relationship", "GalaxyCluster", "EventReport"];
+
+/// The rejection reason for a JSON object without any MISP field.
+pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
+
+pub(super) fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
+    match (&value.kind, value.get(WRAPPER)) {
+        (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
+        (_, Some(_)) => Err(not_misp("`Event` is not an object")),
+        (Kind::Object(_), None) if EVENT_FIELDS.iter().any(|field| value.get(field).is_some()) => Ok(value),
+        (Kind::Object(_), None) if value.text_at("type").as_deref() == Some("bundle") => {
+            Err(not_misp("it is a STIX bundle"))
+        }
+        (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
+            Err(not_misp("it holds elements without their event"))
+        }
+        (Kind::Object(_), None) => Err(not_misp(FOREIGN_JSON)),
+        _ => Err(not_misp("a member of the list is not an object")),
+    }
+}
+
+pub(super) fn not_misp(reason: &'static str) -> ParseError {
+    ParseError::NotThisFormat { format: "MISP", reason }
+}
+
+/// Rebuilds a MISP event from `units` of a view, inside an `Event` wrapper if `is_wrapped` is set.
+pub(super) fn document_of<'u>(
+    view: &VerifiedView,
+    is_wrapped: bool,
+    units: impl Iterator<Item = UnitRef<'u>>,
+) -> Result<DocumentBuilder, RebuildError> {
+    let path_of = |field: &str| {
+        let key = PathStep::Key(field.into());
+        if is_wrapped { vec![PathStep::Key(WRAPPER.into()), key] } else { vec![key] }
+    };
+
+    let mut document = DocumentBuilder::default();
+    let share = view.share();
+    if !view.is_full() {
+        // A redacted copy always gets the UUID and version, which the share discloses anyway and readers need to store it.
+        document.insert(&path_of("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
+        document.insert(&path_of("timestamp"), &format!("\"{}\"", share.version))?;
+    }
+
+    let mut has_container = false;
+    for unit in units {
+        has_container |= unit.kind == UnitKind::Container;
+        GeneralisedValues::of(&unit).insert(&unit, &mut document)?;
+    }
+
+    let title_path = path_of("info");
+    if !view.is_full() && has_container && !document.contains(&title_path) {
+        // MISP rejects an event without a title.
+        document.insert(&title_path, &format!("\"{TITLE_WITHHELD}\""))?;
+    }
+    Ok(document)
+}
+
+pub(super) const TITLE_WITHHELD: &str = "(title withheld)";
+
+pub(super) fn is_wrapped(units: &Units) -> bool {
+    let is_inside = |attribute: &Attribute| {
+        matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1
+    };
+    units.iter().any(|unit| unit.attributes.iter().any(is_inside))
+}

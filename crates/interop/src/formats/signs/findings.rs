@@ -1,0 +1,323 @@
+//! Finds the restriction hints in a unit, and the element to which each applies.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
+use data_encoding::BASE64_MIME;
+
+use super::RestrictionSigns;
+use super::names::{FieldKind, field_kind, of_flag, of_value};
+use super::text::{in_text, is_only_signs};
+use super::vocabulary::{ContextWord, is};
+use super::words::fold;
+use crate::formats::extract::AttachmentExtractor;
+use crate::formats::format::Format;
+use crate::values::fields;
+use crate::values::json::is_derived;
+
+/// Maximum number of cached key classifications. Ordinary documents have few distinct keys.
+const KEYS_MAX: usize = 4096;
+/// The cache is reused for the next object only if it is within these limits.
+const REUSED_KEYS_MAX: usize = 256;
+const REUSED_KEY_BYTES_MAX: usize = 64;
+/// Maximum length of each half of a name/value pair held in sibling fields.
+const PAIR_BYTES_MAX: usize = 64;
+
+/// The length of the shortest label in Base64.
+const FILE_BYTES_MIN: usize = 8;
+
+pub(super) struct RestrictionFinding {
+    pub(super) signs: RestrictionSigns,
+    /// Whether the field is only a label, and so needs no review.
+    pub(super) is_label: bool,
+    /// The path of the element to which the restriction hints apply; empty for the whole object.
+    pub(super) element: Vec<PathStep>,
+    /// The field's index in its unit.
+    pub(super) field: usize,
+    pub(super) key: String,
+}
+
+#[derive(Clone, Copy, Default)]
+struct KeyClassification {
+    kind: Option<FieldKind>,
+    /// Restriction hints in the key itself, as in `x_tlp_red`.
+    signs: RestrictionSigns,
+    /// Whether the parent key determines the meaning, as in `tlp.label`.
+    is_filler: bool,
+    /// Whether a boolean value can restrict sharing, as for `shareable`.
+    is_flag: bool,
+}
+
+impl KeyClassification {
+    fn from_key(key: &str) -> Self {
+        Self {
+            kind: field_kind(key),
+            signs: RestrictionSigns { label: None, ..in_text(key) },
+            is_filler: is(key, ContextWord::Filler),
+            is_flag: !of_flag(key, "true").and(of_flag(key, "false")).is_empty(),
+        }
+    }
+
+    /// The restriction hints that a value has because it stands under the key `name`.
+    fn find_signs(self, name: &str, value: &str) -> RestrictionSigns {
+        let mut signs = match self.kind {
+            None | Some(FieldKind::Victim) => RestrictionSigns::default(),
+            Some(kind) => of_value(kind, &fold(value)),
+        };
+        if self.is_flag {
+            signs = signs.and(of_flag(name, value));
+        }
+
+        // A key such as `x_tlp_red` counts unless its value switches it off.
+        if !self.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, ContextWord::No) {
+            signs = signs.and(self.signs);
+        }
+        signs
+    }
+}
+
+/// The restriction hints of one field, before it is decided which element they apply to.
+struct FieldSigns<'u> {
+    key: &'u str,
+    signs: RestrictionSigns,
+    is_label: bool,
+    is_for_parent: bool,
+}
+
+#[derive(Default)]
+struct ScannedField<'u> {
+    names_victim: bool,
+    restriction: Option<FieldSigns<'u>>,
+}
+
+thread_local! {
+    /// Key classifications cached per thread, since all events of a feed have the same keys.
+    static KEYS: Cell<HashMap<String, KeyClassification>> = Cell::default();
+}
+
+pub(super) struct RestrictionScanner<'f> {
+    format: &'f dyn Format,
+    schema: &'f dyn Schema,
+    keys: HashMap<String, KeyClassification>,
+    attachments: AttachmentExtractor,
+}
+
+impl Drop for RestrictionScanner<'_> {
+    fn drop(&mut self) {
+        if self.keys.len() <= REUSED_KEYS_MAX && self.keys.keys().all(|key| key.len() <= REUSED_KEY_BYTES_MAX) {
+            KEYS.set(std::mem::take(&mut self.keys));
+        }
+    }
+}
+
+impl<'f> RestrictionScanner<'f> {
+    pub(super) fn new(format: &'f dyn Format) -> Self {
+        Self { format, schema: format.schema(), keys: KEYS.take(), attachments: AttachmentExtractor::default() }
+    }
+
+    /// The findings in a unit, and the positions of its fields whose keys name a victim.
+    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<RestrictionFinding>, Vec<usize>) {
+        let mut findings = Vec::new();
+        let mut victims = Vec::new();
+        let element = element_of(unit);
+        // Computed at most once, since the format may have to read all of the unit's text.
+        let mut speaks_for_document = None;
+
+        for (index, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
+            let scanned = self.scan_field(unit, element, field);
+            if scanned.names_victim {
+                victims.push(index);
+            }
+            let Some(FieldSigns { key, signs, is_label, is_for_parent }) = scanned.restriction else { continue };
+
+            // The hints apply to the whole object (an empty path), to the enclosing element, or to the unit's own.
+            let is_for_document = signs.is_about_document
+                || *speaks_for_document.get_or_insert_with(|| self.format.speaks_for_document(unit));
+            let governed = match element {
+                _ if is_for_document => &[],
+                [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_member(outer),
+                _ => element,
+            };
+            findings.push(RestrictionFinding {
+                signs,
+                is_label,
+                element: governed.to_vec(),
+                field: index,
+                key: key.to_owned(),
+            });
+        }
+        (findings, victims)
+    }
+
+    /// Searches a field for restriction hints in three ways: by its key, by a sibling that names it, and in its content.
+    fn scan_field<'u>(&mut self, unit: &Unit, element: &[PathStep], field: &'u Attribute) -> ScannedField<'u> {
+        let (name, key, is_under_victim) = self.key_of(field.path.get(element.len()..).unwrap_or_default());
+        let text = fields::text(field);
+        let value = text.as_deref().unwrap_or(field.value.as_str());
+
+        // Most fields have no hint, so the schema is asked only about the others.
+        let mut by_key = key.find_signs(name, value);
+        let by_sibling = named_by_sibling(unit, name, value);
+        let by_text = in_text(value);
+        if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_base64(value) {
+            return ScannedField::default();
+        }
+        let roles = self.schema.roles(unit, field);
+        if self.is_about_others(unit, roles) {
+            return ScannedField::default();
+        }
+
+        let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
+        let has_text = text.is_some() && !value.is_empty();
+        let names_victim = is_under_victim && is_custom && has_text && !roles.has(FieldRoles::PUBLIC);
+
+        // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
+        if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
+            by_key = RestrictionSigns::default();
+        }
+        let by_content = self.of_content(unit, roles, value, by_text.and(by_sibling));
+        let signs = by_key.and(by_content);
+        if signs.is_empty() {
+            return ScannedField { names_victim, restriction: None };
+        }
+
+        // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
+        let is_bare = !by_sibling.is_empty() || is_only_signs(value);
+        let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
+        let is_label = !is_for_parent && (is_bare || by_content.tlp.is_none());
+        ScannedField { names_victim, restriction: Some(FieldSigns { key: name, signs, is_label, is_for_parent }) }
+    }
+
+    /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
+    fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, KeyClassification, bool) {
+        let mut name = "";
+        let mut last = KeyClassification::default();
+        let mut is_under_victim = false;
+        for step in path {
+            let PathStep::Key(text) = step else { continue };
+            let key = self.classify_key(text);
+            is_under_victim |= key.kind == Some(FieldKind::Victim);
+            let kind = if key.is_filler { key.kind.or(last.kind) } else { key.kind };
+            name = text.as_str();
+            last = KeyClassification { kind, signs: key.signs.and(last.signs), ..key };
+        }
+        (name, last, is_under_victim)
+    }
+
+    fn classify_key(&mut self, key: &str) -> KeyClassification {
+        if let Some(cached) = self.keys.get(key) {
+            return *cached;
+        }
+
+        let classification = KeyClassification::from_key(key);
+        if self.keys.len() < KEYS_MAX {
+            self.keys.insert(key.to_owned(), classification);
+        }
+        classification
+    }
+
+    /// Whether a field describes a marking, a sharing group or public knowledge, and so says nothing about this object.
+    fn is_about_others(&self, unit: &Unit, roles: FieldRoles) -> bool {
+        let is_of_group = unit.kind == UnitKind::Other && unit.marking.groups.as_ref().is_some_and(|it| !it.is_empty());
+        let is_public = roles.has(FieldRoles::PUBLIC) && !roles.has(FieldRoles::ATTRIBUTION);
+        unit.kind != UnitKind::Container
+            && self.schema.unit_role(unit) == UnitRole::Derived
+            && (is_public || is_of_group && unit.uuid.is_none())
+    }
+
+    /// The restrictions in a field's text or attached file that are stricter than its unit's marking.
+    fn of_content(
+        &mut self,
+        unit: &Unit,
+        roles: FieldRoles,
+        value: &str,
+        mut signs: RestrictionSigns,
+    ) -> RestrictionSigns {
+        if roles.has(FieldRoles::ATTACHMENT)
+            && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
+        {
+            signs = match self.attachments.text(&file) {
+                Some(text) => in_text(&text),
+                // Earlier attachments used up the budget, so this one could have any label.
+                None => RestrictionSigns::suspecting(Tlp::Red),
+            };
+        }
+
+        // "Confidential" in an attacker's file name or mail is part of the lure, not a restriction.
+        let is_file = || self.schema.value_type(unit).is_some_and(|value_type| value_type.kind == ValueKind::FileName);
+        if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
+            signs = RestrictionSigns { suspected: None, victim: false, ..signs };
+        }
+
+        // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
+        // unit may be marked strictly only as a precaution.
+        let is_document =
+            roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
+        let is_precaution = roles.is_empty() || unit.marking.held.is_some();
+        let reaches_further = signs.is_about_document && (is_precaution || signs.tlp.is_some() && !is_document);
+        if reaches_further { signs } else { beyond(signs, &unit.marking) }
+    }
+}
+
+/// A capital letter beyond `F` tells Base64 from hashes and UUIDs.
+fn may_be_base64(value: &str) -> bool {
+    value.len() >= FILE_BYTES_MIN && value.contains(|c| matches!(c, 'G'..='Z')) && !value.contains(' ')
+}
+
+/// Removes the restriction hints that `marking` already covers.
+fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
+    let known = if marking.tlp_is_default { Tlp::Clear } else { marking.tlp };
+    let tlp = signs.tlp.filter(|tlp| *tlp > known);
+    let suspected = signs.suspected.filter(|tlp| *tlp > known);
+    RestrictionSigns {
+        label: None,
+        tlp,
+        suspected,
+        pap: signs.pap.filter(|pap| *pap > marking.pap),
+        chatham_house: signs.chatham_house && !marking.strip_attribution,
+        victim: signs.victim,
+        is_about_document: signs.is_about_document && tlp.or(suspected).is_some(),
+    }
+}
+
+/// The restriction hints in a value that is named by a sibling field: `{ "name": "TLP", "value": "RED" }`.
+fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
+    if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
+        return RestrictionSigns::default();
+    }
+    let value = fold(value);
+    if of_value(FieldKind::Handling, &value).is_empty() {
+        return RestrictionSigns::default();
+    }
+
+    let siblings = unit.attributes.iter().filter(|field| field.value.len() <= PAIR_BYTES_MAX).take(PAIR_BYTES_MAX);
+    let kinds = siblings.filter_map(fields::text).filter_map(|name| field_kind(&name));
+    kinds
+        .filter(|kind| *kind != FieldKind::Victim)
+        .fold(RestrictionSigns::default(), |all, kind| all.and(of_value(kind, &value)))
+}
+
+/// The path of the innermost member of a list that holds all of a unit.
+fn element_of(unit: &Unit) -> &[PathStep] {
+    if unit.kind == UnitKind::Container {
+        return &[];
+    }
+    let Some((first, others)) = unit.attributes.split_first() else { return &[] };
+
+    let shared = |other: &Attribute| first.path.iter().zip(&other.path).take_while(|(one, other)| one == other).count();
+    let shared = others.iter().map(shared).min().unwrap_or(first.path.len());
+    let element = innermost_member(first.path.get(..shared).unwrap_or_default());
+    match element {
+        // A bare value in a list belongs to the list's parent. The caller handles tags.
+        [outer @ .., _] if element.len() == first.path.len() && unit.kind != UnitKind::Tag => innermost_member(outer),
+        _ => element,
+    }
+}
+
+fn innermost_member(path: &[PathStep]) -> &[PathStep] {
+    let end = path.iter().rposition(|step| !matches!(step, PathStep::Key(_))).map_or(0, |member| member + 1);
+    path.get(..end).unwrap_or_default()
+}

@@ -1,0 +1,285 @@
+//! A STIX document as it is submitted, and as the hub keeps it until it is parsed.
+//!
+//! A STIX bundle has no version and an envelope has no id. The hub adds both in a wrapper, leaving the objects unchanged:
+//! `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`. See [`DocumentHeader`].
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+use super::validate::{split_id, text, time};
+use super::values::properties;
+use crate::formats::format::ParseError;
+use crate::values::json::{self, Value, quoted};
+
+pub(super) const OBJECTS: &str = "objects";
+const HEADER: &str = "x_cresset";
+const CONTENT: &str = "stix";
+pub(super) const LABELLED: &str = "labelled";
+const ANSWERS: &str = "answers";
+
+cresset_protocol::states! {
+    /// The top-level structure of a document. Its name is the container unit's type.
+    pub(super) enum DocumentShape {
+        /// A bundle, or a TAXII envelope, which is converted to a bundle.
+        Bundle = "bundle",
+        List = "list",
+        Object = "object",
+    }
+}
+
+pub(super) struct StixDocument<'v, 'a> {
+    /// The submitted document, without the hub's header.
+    pub(super) content: &'v Value<'a>,
+    pub(super) shape: DocumentShape,
+    header: Option<&'v Value<'a>>,
+}
+
+impl<'v, 'a> StixDocument<'v, 'a> {
+    pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
+        let (header, content) = match (value.get(HEADER), value.get(CONTENT)) {
+            (Some(header), Some(content)) => (Some(header), content),
+            _ => (None, value),
+        };
+
+        let shape = match text(content, "type").as_deref() {
+            Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => DocumentShape::Bundle,
+            Some("bundle") => return Err(not_stix("the bundle has no list of `objects`")),
+            Some(_) => DocumentShape::Object,
+            None if content.is_array() => DocumentShape::List,
+            None => return Err(not_stix("it is neither a bundle, nor an envelope, nor an object with a `type`")),
+        };
+
+        let document = Self { content, shape, header };
+        let is_empty = document.objects().next().is_none();
+        if is_empty { Err(not_stix("it holds no objects")) } else { Ok(document) }
+    }
+
+    /// The array of its objects, unless it is one object.
+    pub(super) fn list(&self) -> Option<&'v Value<'a>> {
+        match self.shape {
+            DocumentShape::Bundle => self.content.get(OBJECTS),
+            DocumentShape::List => Some(self.content),
+            DocumentShape::Object => None,
+        }
+    }
+
+    /// Its objects. Those of a large document are parsed again on each call.
+    pub(super) fn objects(&self) -> impl Iterator<Item = Cow<'v, Value<'a>>> + use<'v, 'a> {
+        let alone = (self.shape == DocumentShape::Object).then_some(Cow::Borrowed(self.content));
+        alone.into_iter().chain(self.list().into_iter().flat_map(Value::members))
+    }
+
+    /// The bundle itself; `None` for an envelope, whose other members belong to the transport.
+    pub(super) fn bundle(&self) -> Option<&'v Value<'a>> {
+        (self.shape == DocumentShape::Bundle && self.content.get("type").is_some()).then_some(self.content)
+    }
+
+    /// The document's own UUID, or one derived from its object ids. The secret prevents using it to confirm a guessed hidden id.
+    pub(super) fn uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
+        let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&text(header, "uuid")?).ok());
+        let own = || split_id(&text(self.content, "id")?).map(|(_, uuid)| uuid);
+        stated.or_else(own).unwrap_or_else(|| {
+            let ids = Vec::from_iter(self.ids()).join(" ");
+            let digest = NATIVE.digest(&[b"stix ids", secret, ids.as_bytes()]);
+            let bytes = digest.first_chunk().copied().unwrap_or_default();
+            ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
+        })
+    }
+
+    /// The version from the header. A document identified by a single STIX object uses its `modified` time in milliseconds, so that
+    /// an older version never replaces a newer one. The hub versions all others by their content.
+    pub(super) fn version(&self) -> Option<u64> {
+        if let Some(stated) = self.header_member("version")
+            && let Ok(version) = stated.raw.parse()
+        {
+            return Some(version);
+        }
+
+        let is_single_object = self.bundle().is_none() && self.ids().len() == 1;
+        if is_single_object { self.modified() } else { None }
+    }
+
+    pub(super) fn header(&self, secret: &[u8; 32]) -> DocumentHeader {
+        let other = properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
+        DocumentHeader {
+            labelled: self.labelled().map(Cow::into_owned).collect(),
+            answers: self.answers(),
+            other: other.map(|(key, value)| (key.to_owned(), value.raw.to_owned())).collect(),
+            ..DocumentHeader::new(self.uuid(secret), self.version())
+        }
+    }
+
+    pub(super) fn header_member(&self, key: &str) -> Option<&'v Value<'a>> {
+        self.header?.get(key)
+    }
+
+    /// See [`DocumentHeader::labelled`].
+    pub(super) fn labelled(&self) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+        self.header.map(|header| strings(header, LABELLED)).unwrap_or_default().into_iter()
+    }
+
+    /// See [`DocumentHeader::answers`].
+    pub(super) fn answers(&self) -> BTreeMap<String, Tlp> {
+        let answer = |pair: Cow<'_, Value<'_>>| {
+            let mut texts = pair.members().filter_map(|member| member.text());
+            let (id, label) = texts.next().zip(texts.next())?;
+            Some((id.into_owned(), Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)?))
+        };
+        self.header_member(ANSWERS).into_iter().flat_map(Value::members).filter_map(answer).collect()
+    }
+
+    /// The latest `modified` of its objects, in milliseconds.
+    pub(super) fn modified(&self) -> Option<u64> {
+        let latest = self.objects().filter_map(|object| time(&object, "modified")).max()?;
+        latest.as_millisecond().try_into().ok()
+    }
+
+    fn ids(&self) -> BTreeSet<Cow<'a, str>> {
+        self.objects().filter_map(|object| text(&object, "id")).collect()
+    }
+
+    /// Rewrites each object with `edit`, where an empty string removes the object. Appends `added` if the document is a bundle.
+    pub(super) fn rewritten(
+        &self,
+        mut edit: impl FnMut(usize, &Value<'_>) -> Option<String>,
+        added: Option<&str>,
+    ) -> String {
+        let mut objects = String::new();
+        for (index, object) in self.objects().enumerate() {
+            let edited = edit(index, &object);
+            let text = edited.as_deref().unwrap_or(object.raw);
+            if !objects.is_empty() && !text.is_empty() {
+                objects.push(',');
+            }
+            objects.push_str(text);
+        }
+
+        // Keep the shape in which the document was submitted.
+        match self.shape {
+            DocumentShape::Object => objects,
+            DocumentShape::List => format!("[{objects}]"),
+            DocumentShape::Bundle => {
+                if let Some(object) = added {
+                    objects.extend([",", object]);
+                }
+                let mut bundle = ObjectEditor::of(self.content);
+                bundle.set(OBJECTS, format!("[{objects}]"));
+                bundle.finish()
+            }
+        }
+    }
+}
+
+/// Parses a document's header. If [`DocumentHeader::write`] wrote it, the content after it is not parsed, and may be invalid.
+pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
+    if let Some(header) = parse_leading_header(document) {
+        return Some(header);
+    }
+
+    let value = json::parse_large(document).ok()?;
+    StixDocument::of(&value).ok()?.header.cloned()
+}
+
+/// Parses only the header of a document that begins exactly as [`DocumentHeader::write`] writes it.
+fn parse_leading_header(document: &[u8]) -> Option<Value<'_>> {
+    let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
+
+    // Skip one value to find where the header ends.
+    let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<serde::de::IgnoredAny>();
+    values.next()?.ok()?;
+    let (header_text, content) = rest.split_at_checked(values.byte_offset())?;
+
+    let header = json::parse_large(header_text).ok()?;
+    if content.starts_with(format!(",\"{CONTENT}\":").as_bytes()) { Some(header) } else { None }
+}
+
+/// The metadata that the hub stores with a submitted document.
+pub(super) struct DocumentHeader {
+    pub(super) uuid: ObjectUuid,
+    pub(super) version: Option<u64>,
+    /// The ids of the objects whose TLP is the publisher's label, and not their producer's.
+    pub(super) labelled: BTreeSet<String>,
+    /// The TLP that a reviewer gave to marking definitions that are missing or cannot be read.
+    pub(super) answers: BTreeMap<String, Tlp>,
+    /// All other members, as JSON.
+    pub(super) other: Vec<(String, String)>,
+}
+
+impl DocumentHeader {
+    pub(super) fn new(uuid: ObjectUuid, version: Option<u64>) -> Self {
+        Self { uuid, version, labelled: BTreeSet::new(), answers: BTreeMap::new(), other: Vec::new() }
+    }
+
+    /// Appends a document with this header to a sequence of them.
+    pub(super) fn write(&self, out: &mut Vec<u8>, content: &str) {
+        let mut header = ObjectEditor(vec![("uuid", quoted(&self.uuid.hyphenated()).into())]);
+        self.version.iter().for_each(|version| header.set("version", version.to_string()));
+        if !self.labelled.is_empty() {
+            header.set(LABELLED, serde_json::json!(self.labelled).to_string());
+        }
+        if !self.answers.is_empty() {
+            let answers = Vec::from_iter(self.answers.iter().map(|(id, tlp)| [id.as_str(), tlp.label()]));
+            header.set(ANSWERS, serde_json::json!(answers).to_string());
+        }
+        header.0.extend(self.other.iter().map(|(key, json)| (key.as_str(), json.into())));
+
+        let start = format!("{{\"{HEADER}\":{},\"{CONTENT}\":", header.finish());
+        [&start, content, "}\n"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    }
+}
+
+pub(super) fn not_stix(reason: &'static str) -> ParseError {
+    ParseError::NotThisFormat { format: "STIX", reason }
+}
+
+/// A JSON object whose members can be replaced. All others keep their exact text.
+pub(super) struct ObjectEditor<'v>(Vec<(&'v str, Cow<'v, str>)>);
+
+impl<'v> ObjectEditor<'v> {
+    pub(super) fn of(object: &'v Value<'_>) -> Self {
+        Self(object.fields().map(|(key, value)| (key, Cow::Borrowed(value.raw))).collect())
+    }
+
+    pub(super) fn set(&mut self, key: &'v str, json: String) {
+        match self.0.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, value)) => *value = json.into(),
+            None => self.0.push((key, json.into())),
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        self.0.retain(|(known, _)| *known != key);
+    }
+
+    pub(super) fn finish(self) -> String {
+        let mut out = String::from("{");
+        for (index, (key, value)) in self.0.iter().enumerate() {
+            out.push_str(if index == 0 { "" } else { "," });
+            json::write_key(key, &mut out);
+            out.extend([":", value]);
+        }
+        out + "}"
+    }
+}
+
+pub(super) fn strings<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
+    object.get(key).into_iter().flat_map(Value::members).filter_map(|member| member.text()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_is_found_however_it_is_spelled() {
+        let version = |document: &str| header_of(document.as_bytes())?.get("version")?.raw.parse::<u8>().ok();
+        assert_eq!(version(r#"{"x_cresset":{"version":7},"stix":not read"#), Some(7));
+        assert_eq!(version(r#"{ "stix": {"type":"tool"}, "x_cresset": {"version":7} }"#), Some(7));
+        // A custom property of an object.
+        assert_eq!(version(r#"{"x_cresset":{"version":7},"type":"tool"}"#), None);
+    }
+}

@@ -1,0 +1,135 @@
+//! The bundle around the results of a search.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io::{self, Write};
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use super::element::{id_of, object, text};
+use super::references::definitions;
+use crate::formats::misp::server::{Fields, Organisation};
+use crate::formats::stix::definition::under_all;
+
+/// The start of a bundle. Append the comma-separated objects, then call [`SharedStixObjects::finish`].
+pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
+
+pub(super) const SPEC_VERSION: &str = "2.1";
+
+/// The deduplicated objects that several results in a bundle refer to.
+#[derive(Clone, Debug, Default)]
+pub struct SharedStixObjects {
+    by_id: BTreeMap<String, Value>,
+    len: usize,
+}
+
+impl SharedStixObjects {
+    /// Adds an object. If it was already added with another marking, both markings apply.
+    pub fn add(&mut self, object: Value) {
+        let Some(fields) = object.as_object() else { return };
+        match self.by_id.entry(text(fields, "id")) {
+            Entry::Vacant(place) => {
+                self.len += object.to_string().len();
+                place.insert(object);
+            }
+            Entry::Occupied(mut known) => {
+                let Some(known) = known.get_mut().as_object_mut() else { return };
+                let all = under_all(definitions(known).chain(definitions(fields)));
+                if !all.is_empty() {
+                    known.insert("object_marking_refs".into(), all.into());
+                }
+            }
+        }
+    }
+
+    /// The approximate size of the objects in the bundle, in bytes.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether no object was added.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// Writes the shared objects and closes the bundle. The server's identity is always included, as STIX forbids empty lists.
+    pub fn finish(self, server: &Organisation, bundle: &mut String) {
+        let digest = Sha256::new_with_prefix(bundle.as_bytes());
+        let end = self.end(server, bundle.len() > BUNDLE_BEGINNING.len(), digest);
+        bundle.push_str(&end);
+    }
+
+    /// `digest` is that of the bundle so far.
+    fn end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
+        // The server's identity needs no marking, because the caller already knows it.
+        let server = identity(&server.uuid, &server.name);
+        self.by_id.insert(text(&server, "id"), server.into());
+        let objects = self.by_id.values().map(Value::to_string).collect::<Vec<_>>().join(",");
+        // Identical responses get the same id.
+        let id = Uuid::new_v5(&BUNDLES, &digest.chain_update(&objects).finalize());
+        format!("{}{objects}],\"id\":\"bundle--{id}\"}}", if has_results { "," } else { "" })
+    }
+}
+
+/// Streams a bundle of any size. Write [`BUNDLE_BEGINNING`] and the results to it, then call [`Self::finish`].
+#[derive(Debug)]
+pub struct BundleWriter<W> {
+    out: W,
+    digest: Sha256,
+    len: usize,
+}
+
+impl<W: Write> BundleWriter<W> {
+    /// Wraps `out` without writing anything.
+    pub fn new(out: W) -> Self {
+        Self { out, digest: Sha256::new(), len: 0 }
+    }
+
+    /// Closes the bundle, like [`SharedStixObjects::finish`].
+    pub fn finish(mut self, shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
+        self.out.write_all(shared.end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
+    }
+}
+
+impl<W: Write> Write for BundleWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.out.write(bytes)?;
+        self.digest.update(bytes.get(..written).unwrap_or(bytes));
+        self.len += written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+/// Namespace of the ids of bundles: UUIDv5 of `cresset/stix-bundle` in the namespace for URLs.
+const BUNDLES: Uuid = Uuid::from_u128(0xa149_5a2a_622f_5451_a16f_a4fb_04fc_c2b5);
+
+/// The STIX identity of an organisation. Its dates are fixed, so that every hub produces the same object.
+pub(super) fn identity(uuid: &ObjectUuid, name: &str) -> Fields {
+    const CREATED: &str = "2026-01-01T00:00:00.000Z";
+    object([
+        ("type", "identity".into()),
+        ("spec_version", SPEC_VERSION.into()),
+        ("id", id_of("identity", uuid).into()),
+        ("created", CREATED.into()),
+        ("modified", CREATED.into()),
+        ("name", name.into()),
+        ("identity_class", "organization".into()),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_namespace_is_what_its_comment_says() {
+        assert_eq!(BUNDLES, Uuid::new_v5(&Uuid::NAMESPACE_URL, b"cresset/stix-bundle"));
+    }
+}

@@ -1,0 +1,306 @@
+//! MISP events, objects and attributes as STIX 2.1, in the forms that MISP's own converter gives them.
+//!
+//! | MISP | STIX |
+//! |---|---|
+//! | event | report that refers to everything in it |
+//! | object | grouping of its attributes |
+//! | attribute for detection | indicator; rules for YARA, Sigma, Snort and Suricata as they are |
+//! | other attribute that names something observable | observed data with the observable |
+//! | any other | `x-misp-attribute` |
+//!
+//! Each object gets its unit's marking. A reference to a stricter object gets that object's marking, so that anyone who forwards
+//! the report can see what to remove.
+
+mod bundle;
+mod element;
+mod losses;
+mod observed;
+mod references;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use cresset_protocol::object::marking::Marking;
+use serde_json::{Value, json};
+
+use super::definition::write_labels;
+use super::well_known::TlpVersion;
+use crate::formats::indicator::RULE_TYPES;
+use crate::formats::misp::server::{Fields, ServedEvent, is_true, members, uuid_of};
+use crate::values::observable::plain_value;
+use bundle::{SPEC_VERSION, identity};
+use element::{derived, id_of, moment, object, ordinary_tags, text, time};
+use observed::CyberObservable;
+
+use references::References;
+
+pub use bundle::{BUNDLE_BEGINNING, BundleWriter, SharedStixObjects};
+
+/// The STIX objects converted from the search results in one event.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ConvertedResults {
+    /// The objects of each result, at least one per result.
+    pub results: Vec<Vec<Value>>,
+    /// Creator and marking definitions: results out of other events may refer to them, too.
+    pub shared: Vec<Value>,
+}
+
+/// Converts a whole event into one result. A note lists whatever STIX cannot express.
+pub fn convert_event(event: &ServedEvent) -> ConvertedResults {
+    let mut converter = EventConverter::default();
+    let mut objects = converter.add(event);
+    let ConvertedResults { results, shared } = converter.finish(event);
+    objects.extend(results.into_iter().flatten());
+    ConvertedResults { results: vec![objects], shared }
+}
+
+/// Converts an event portion by portion, so that only the ids of its objects stay in memory.
+#[derive(Debug, Default)]
+pub struct EventConverter {
+    references: References,
+    losses: BTreeSet<String>,
+    shared: Vec<Value>,
+}
+
+impl EventConverter {
+    /// Converts the attributes and objects of the next portion.
+    pub fn add(&mut self, portion: &ServedEvent) -> Vec<Value> {
+        let mut writer = StixObjectWriter::new(portion);
+        members(portion.fields(), "Attribute").for_each(|attribute| writer.attribute(attribute));
+        portion.objects().for_each(|object| writer.object(object));
+        writer.look_for_losses(portion.fields());
+        let own = writer.definitions_of(portion.marking());
+        self.references.add(&writer.objects, &own);
+        self.losses.append(&mut writer.losses);
+        self.share(writer.shared);
+        writer.objects
+    }
+
+    /// Records a loss that occurred before this conversion.
+    pub(crate) fn add_loss(&mut self, what: String) {
+        self.losses.insert(what);
+    }
+
+    pub(crate) fn losses(&self) -> impl Iterator<Item = &String> {
+        self.losses.iter()
+    }
+
+    /// Returns the report as one result, with the shared objects. `event` can be any portion.
+    pub fn finish(mut self, event: &ServedEvent) -> ConvertedResults {
+        let mut writer = StixObjectWriter::new(event);
+        writer.losses.append(&mut self.losses);
+        writer.report(std::mem::take(&mut self.references));
+        self.share(writer.shared);
+        ConvertedResults { results: vec![writer.objects], shared: self.shared }
+    }
+
+    fn share(&mut self, objects: Vec<Value>) {
+        let known: HashSet<String> = self.shared.iter().map(Value::to_string).collect();
+        self.shared.extend(objects.into_iter().filter(|object| !known.contains(&object.to_string())));
+    }
+}
+
+/// Converts MISP objects with their attributes, one result per object.
+pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
+    StixObjectWriter::new(event).convert(objects, StixObjectWriter::object)
+}
+
+/// Converts attributes, one result per attribute.
+pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
+    StixObjectWriter::new(event).convert(attributes, StixObjectWriter::attribute)
+}
+
+struct StixObjectWriter<'e> {
+    event: &'e ServedEvent,
+    /// The STIX id of the creator.
+    creator: String,
+    objects: Vec<Value>,
+    shared: Vec<Value>,
+    /// Caches the definition ids of each marking.
+    definitions: BTreeMap<Marking, Vec<String>>,
+    losses: BTreeSet<String>,
+}
+
+impl<'e> StixObjectWriter<'e> {
+    fn new(event: &'e ServedEvent) -> Self {
+        let mut writer = Self {
+            event,
+            creator: String::new(),
+            objects: Vec::new(),
+            shared: Vec::new(),
+            definitions: BTreeMap::new(),
+            losses: BTreeSet::new(),
+        };
+
+        let creator = event.fields().get("Orgc").and_then(Value::as_object);
+        let name = creator.map(|creator| text(creator, "name")).unwrap_or_default();
+        let mut identity = identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
+        // The creator's name is as confidential as the event.
+        identity.insert("object_marking_refs".into(), writer.definitions_of(event.marking()).into());
+        writer.creator = text(&identity, "id");
+        writer.shared.push(identity.into());
+        writer
+    }
+
+    fn convert<'f>(
+        mut self,
+        elements: impl Iterator<Item = &'f Fields>,
+        write: impl Fn(&mut Self, &Fields),
+    ) -> ConvertedResults {
+        let result = |element| {
+            write(&mut self, element);
+            std::mem::take(&mut self.objects)
+        };
+        ConvertedResults { results: elements.map(result).collect(), shared: self.shared }
+    }
+
+    fn report(&mut self, references: References) {
+        let event = self.event;
+        let mut report = self.described("report", event.fields(), event.marking(), &[]);
+        report.insert("name".into(), text(event.fields(), "info").into());
+        report.insert("published".into(), time(moment(event.fields(), "publish_timestamp").unwrap_or_default()));
+        references.write(&mut report, &self.creator);
+        let id = text(&report, "id");
+        self.objects.push(report.into());
+        self.write_losses(&id);
+    }
+
+    fn object(&mut self, element: &Fields) {
+        let first_member = self.objects.len();
+        members(element, "Attribute").for_each(|attribute| self.attribute(attribute));
+
+        let label_keys = ["name", "meta-category"];
+        let mut grouping = self.described("grouping", element, self.event.marking_of(element), &label_keys);
+        grouping.insert("name".into(), text(element, "name").into());
+        grouping.insert("context".into(), "unspecified".into());
+
+        let mut references = References::default();
+        let own = self.definitions_of(self.event.marking_of(element));
+        references.add(self.objects.get(first_member..).unwrap_or_default(), &own);
+        references.write(&mut grouping, &self.creator);
+        self.objects.push(grouping.into());
+        self.look_for_losses(element);
+    }
+
+    fn attribute(&mut self, attribute: &Fields) {
+        let type_name = text(attribute, "type");
+        let value = text(attribute, "value");
+        let observed = CyberObservable::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
+        let pattern = match type_name.as_str() {
+            rule if RULE_TYPES.contains(&rule) => Some((rule, value)),
+            _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
+        };
+
+        let detection_pattern = if is_true(attribute.get("to_ids")) { pattern } else { None };
+        match (detection_pattern, observed.and_then(CyberObservable::into_object)) {
+            (Some((language, pattern)), _) => self.indicator(attribute, language, pattern),
+            (None, Some(observable)) => self.observation(attribute, observable),
+            (None, None) => self.other(attribute),
+        }
+        self.look_for_losses(attribute);
+    }
+
+    fn indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {
+        let mut indicator = self.described_attribute("indicator", attribute);
+        let valid_from = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
+        // A detection rule's text is not suitable as a name.
+        let value = text(attribute, "value");
+        let plain = || plain_value(&text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
+        let name = if language == "stix" { plain() } else { format!("{language} rule") };
+        indicator.extend(object([
+            ("name", name.into()),
+            ("pattern", pattern.into()),
+            ("pattern_type", language.into()),
+            ("valid_from", time(valid_from)),
+        ]));
+        self.objects.push(indicator.into());
+    }
+
+    fn observation(&mut self, attribute: &Fields, mut observable: Fields) {
+        let mut observation = self.described_attribute("observed-data", attribute);
+
+        // Each attribute gets its own observable, because two can have the same value under different markings.
+        let own = derived(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
+        let id = format!("{}--{own}", text(&observable, "type"));
+        observable.extend(object([
+            ("spec_version", SPEC_VERSION.into()),
+            ("id", id.as_str().into()),
+            ("object_marking_refs", observation.get("object_marking_refs").cloned().unwrap_or_default()),
+        ]));
+
+        let first = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
+        let last = moment(attribute, "last_seen").unwrap_or(first).max(first);
+        observation.extend(object([
+            ("first_observed", time(first)),
+            ("last_observed", time(last)),
+            ("number_observed", 1.into()),
+            ("object_refs", json!([id])),
+        ]));
+        self.objects.extend([observation.into(), observable.into()]);
+    }
+
+    /// Writes an `x-misp-attribute`, which MISP's converter understands and other consumers ignore.
+    fn other(&mut self, attribute: &Fields) {
+        let mut other = self.described_attribute("x-misp-attribute", attribute);
+        if let Some(comment) = other.remove("description") {
+            other.insert("x_misp_comment".into(), comment);
+        }
+        let parts = ["type", "category", "value"].map(|key| (format!("x_misp_{key}"), text(attribute, key).into()));
+        other.extend(parts);
+        self.objects.push(other.into());
+    }
+
+    fn described_attribute(&mut self, type_name: &str, attribute: &Fields) -> Fields {
+        let marking = self.event.marking_of(attribute);
+        self.described(type_name, attribute, marking, &["type", "category", "object_relation"])
+    }
+
+    /// The common properties of the STIX object for an element. The fields named in `label_keys` become labels.
+    fn described(&mut self, type_name: &str, element: &Fields, marking: &Marking, label_keys: &[&str]) -> Fields {
+        let modified = time(moment(element, "timestamp").unwrap_or_default());
+        let mut properties = object([
+            ("type", type_name.into()),
+            ("spec_version", SPEC_VERSION.into()),
+            ("id", id_of(type_name, &uuid_of(element).unwrap_or(*self.event.uuid())).into()),
+            ("created_by_ref", self.creator.as_str().into()),
+            ("created", modified.clone()),
+            ("modified", modified),
+            ("object_marking_refs", self.definitions_of(marking).into()),
+        ]);
+
+        // STIX has no properties for these fields, so they become labels, as in MISP's own converter.
+        let mut labels = Vec::new();
+        for key in label_keys {
+            let value = text(element, key);
+            if !value.is_empty() {
+                labels.push(format!("misp:{key}=\"{value}\""));
+            }
+        }
+        labels.extend(ordinary_tags(element));
+        if !labels.is_empty() {
+            properties.insert("labels".into(), labels.into());
+        }
+
+        let comment = text(element, "comment");
+        if !comment.is_empty() {
+            properties.insert("description".into(), comment.into());
+        }
+        if is_true(element.get("deleted")) {
+            properties.insert("revoked".into(), true.into());
+        }
+        properties
+    }
+
+    /// Returns the definition ids for a marking, and adds the definitions to the bundle.
+    fn definitions_of(&mut self, marking: &Marking) -> Vec<String> {
+        if let Some(known) = self.definitions.get(marking) {
+            return known.clone();
+        }
+        let written = write_labels(marking, TlpVersion::Two);
+        self.losses.extend(written.losses.into_iter().map(|loss| loss.what));
+        self.shared.extend(written.labels.definitions);
+        self.definitions.insert(marking.clone(), written.labels.object_marking_refs.clone());
+        written.labels.object_marking_refs
+    }
+}

@@ -1,0 +1,241 @@
+//! Converts a MISP attribute's value to a STIX pattern or cyber-observable object.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use serde_json::Value;
+
+use self::ObservableProperty::{Hash, Own, Path};
+use super::element::object;
+use crate::formats::misp::server::Fields;
+use crate::values::observable::{Digest, Observable, of_value};
+
+/// A cyber-observable, described by its identifying properties.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct CyberObservable {
+    type_name: &'static str,
+    properties: Vec<(ObservableProperty, Value)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ObservableProperty {
+    /// A direct property.
+    Own(&'static str),
+    /// An entry in `hashes`, by algorithm.
+    Hash(&'static str),
+    /// A path for patterns only. An object would need data that the attribute lacks, such as the protocol.
+    Path(&'static str),
+}
+
+/// Attribute types whose observable can be recognised from the value alone.
+const PLAIN: [&str; 18] = [
+    "ip-src",
+    "ip-dst",
+    "ip-src|port",
+    "ip-dst|port",
+    "hostname|port",
+    "domain",
+    "hostname",
+    "url",
+    "uri",
+    "email",
+    "email-src",
+    "email-dst",
+    "email-reply-to",
+    "md5",
+    "sha1",
+    "sha256",
+    "sha512",
+    "ssdeep",
+];
+
+impl CyberObservable {
+    /// Reads a value by the type of its attribute; `None` if STIX has no observable for it.
+    pub(super) fn read(type_name: &str, value: &str) -> Option<Self> {
+        // Pattern parsers fail on a line break in a string, and then reject the whole bundle.
+        if value.contains(char::is_control) {
+            return None;
+        }
+
+        let with_property =
+            |type_name, property, value: &str| Some(Self::of(type_name, [(Own(property), value.into())]));
+        match type_name {
+            "AS" => of_value(type_name, value).into_iter().find_map(|observable| match observable {
+                Observable::AutonomousSystem(number) => {
+                    Some(Self::of("autonomous-system", [(Own("number"), number.into())]))
+                }
+                _ => None,
+            }),
+            "filename" => with_property("file", "name", value),
+            "mutex" => with_property("mutex", "name", value),
+            // STIX requires the full hive name.
+            "regkey" if value.starts_with("HKEY_") => with_property("windows-registry-key", "key", value),
+
+            // A composite value becomes one observable with two properties.
+            "domain|ip" => {
+                let (domain, address) = value.split_once('|')?;
+                let Observable::Domain(domain) = Observable::read(domain) else { return None };
+                let Observable::Address(address) = Observable::read(address) else { return None };
+                let resolves = (Path("resolves_to_refs[*].value"), address.to_string().into());
+                Some(Self::of("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
+            }
+            "filename|md5" | "filename|sha1" | "filename|sha256" | "filename|sha512" | "malware-sample" => {
+                let (name, digest) = value.rsplit_once('|')?;
+                let digest = Digest::read(digest)?;
+                let hash = Hash(algorithm(&digest)?);
+                Some(Self::of("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
+            }
+
+            _ if PLAIN.contains(&type_name) => Self::plain(Observable::read(value), type_name.starts_with("ip-src")),
+            _ => None,
+        }
+    }
+
+    /// Maps a value to its STIX type and property. `is_source` says which end of the traffic a host with a port is.
+    fn plain(observable: Observable, is_source: bool) -> Option<Self> {
+        let with_property = |type_name, property, value: String| Some(Self::of(type_name, [(property, value.into())]));
+        let value = Own("value");
+
+        match observable {
+            Observable::Address(IpAddr::V4(address)) => with_property("ipv4-addr", value, address.to_string()),
+            Observable::Address(IpAddr::V6(address)) => with_property("ipv6-addr", value, address.to_string()),
+            Observable::Network(IpNet::V4(network)) => with_property("ipv4-addr", value, network.to_string()),
+            Observable::Network(IpNet::V6(network)) => with_property("ipv6-addr", value, network.to_string()),
+            Observable::Domain(name) => with_property("domain-name", value, name.to_string()),
+            Observable::Url(url) => with_property("url", value, url.to_string()),
+            Observable::Mailbox(mailbox) => with_property("email-addr", value, mailbox.to_string()),
+            Observable::Digest(digest) => with_property("file", Hash(algorithm(&digest)?), digest.to_string()),
+            Observable::FuzzyHash(hash) => with_property("file", Hash("SSDEEP"), hash),
+
+            Observable::Service(host, port) => {
+                let (host_path, port_path) =
+                    if is_source { ("src_ref.value", "src_port") } else { ("dst_ref.value", "dst_port") };
+                let properties = [(Path(host_path), host.to_string().into()), (Path(port_path), port.into())];
+                Some(Self::of("network-traffic", properties))
+            }
+            _ => None,
+        }
+    }
+
+    fn of<const N: usize>(type_name: &'static str, properties: [(ObservableProperty, Value); N]) -> Self {
+        Self { type_name, properties: properties.into() }
+    }
+
+    /// The pattern that matches this observable (STIX 2.1 section 9).
+    pub(super) fn pattern(&self) -> String {
+        let comparison = |(property, value): &(ObservableProperty, Value)| {
+            let path = match property {
+                Own(name) | Path(name) => (*name).to_owned(),
+                Hash(algorithm) => format!("hashes.'{algorithm}'"),
+            };
+            format!("{}:{path} = {}", self.type_name, literal(value))
+        };
+        format!("[{}]", self.properties.iter().map(comparison).collect::<Vec<_>>().join(" AND "))
+    }
+
+    /// The observable object, without an id; `None` if several objects would be needed.
+    pub(super) fn into_object(self) -> Option<Fields> {
+        let mut fields = object([("type", self.type_name.into())]);
+        for (property, value) in self.properties {
+            match property {
+                Own(name) => fields.insert(name.into(), value),
+                Hash(algorithm) => fields.insert("hashes".into(), object([(algorithm, value)]).into()),
+                Path(_) => return None,
+            };
+        }
+        Some(fields)
+    }
+}
+
+/// The STIX name of a digest's algorithm, if it has one.
+fn algorithm(digest: &Digest) -> Option<&'static str> {
+    Some(match digest.algorithm() {
+        "MD5 digest" => "MD5",
+        "SHA-1 digest" => "SHA-1",
+        "SHA-256 digest" => "SHA-256",
+        "SHA-512 digest" => "SHA-512",
+        _ => return None,
+    })
+}
+
+/// Formats a pattern constant, escaping quotes and backslashes.
+fn literal(value: &Value) -> String {
+    match value {
+        Value::String(text) => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'")),
+        number => number.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_become_patterns_and_objects() {
+        let check = |type_name, value: &str, pattern: &str, object: Value| {
+            let observed = CyberObservable::read(type_name, value).unwrap();
+            assert_eq!(observed.pattern(), pattern, "{type_name} {value}");
+            assert_eq!(observed.into_object().map_or(Value::Null, Value::from), object, "{type_name} {value}");
+        };
+        let plain = |type_name: &str, value: &str| json!({ "type": type_name, "value": value });
+        check("ip-dst", "198.51.100.7", "[ipv4-addr:value = '198.51.100.7']", plain("ipv4-addr", "198.51.100.7"));
+        check("ip-src", "2001:DB8::/32", "[ipv6-addr:value = '2001:db8::/32']", plain("ipv6-addr", "2001:db8::/32"));
+        check(
+            "domain",
+            "Evil[.]example.",
+            "[domain-name:value = 'evil.example']",
+            plain("domain-name", "evil.example"),
+        );
+        let url = "http://evil.example/a'b";
+        check("url", &format!("{url}#c"), "[url:value = 'http://evil.example/a\\'b']", plain("url", url));
+        check(
+            "email-src",
+            "A@evil.example",
+            "[email-addr:value = 'a@evil.example']",
+            plain("email-addr", "a@evil.example"),
+        );
+        let as_object = json!({ "type": "autonomous-system", "number": 64500 });
+        check("AS", "AS64500", "[autonomous-system:number = 64500]", as_object);
+        let digest = "AA".repeat(32);
+        let small = digest.to_lowercase();
+        let hashes = "file:hashes.'SHA-256'";
+        let file = json!({ "type": "file", "hashes": { "SHA-256": small } });
+        check("sha256", &digest, &format!("[{hashes} = '{small}']"), file);
+        let named = json!({ "type": "file", "name": "A\\b.exe", "hashes": { "SHA-256": small } });
+        let pattern = format!("[file:name = 'A\\\\b.exe' AND {hashes} = '{small}']");
+        check("filename|sha256", &format!("A\\b.exe|{digest}"), &pattern, named);
+        let pattern = "[domain-name:value = 'a.example' AND domain-name:resolves_to_refs[*].value = '192.0.2.1']";
+        check("domain|ip", "a.example|192.0.2.1", pattern, Value::Null);
+        let pattern = "[network-traffic:src_ref.value = '192.0.2.1' AND network-traffic:src_port = 443]";
+        check("ip-src|port", "192.0.2.1|443", pattern, Value::Null);
+    }
+
+    #[test]
+    fn what_is_not_of_its_type_is_no_observable() {
+        for (type_name, value) in [
+            ("text", "evil.example"),
+            ("link", "https://report.example/"),
+            ("ip-dst", "none"),
+            ("domain|ip", "evil.example"),
+            ("domain|ip", "192.0.2.1|evil.example"),
+            ("filename|md5", "a.exe|none"),
+            ("filename|sha256", "a.exe"),
+            ("AS", "none"),
+            ("regkey", "HKLM\\x"),
+            ("sha384", &"a".repeat(96)),
+            ("filename", "a\nb.exe"),
+            ("", ""),
+        ] {
+            assert_eq!(CyberObservable::read(type_name, value), None, "{type_name} {value}");
+        }
+    }
+
+    #[test]
+    fn no_value_ends_its_pattern() {
+        let hostile = "x' OR file:name = 'y\\";
+        let pattern = CyberObservable::read("filename", hostile).unwrap().pattern();
+        assert_eq!(pattern, "[file:name = 'x\\' OR file:name = \\'y\\\\']");
+    }
+}

@@ -1,0 +1,270 @@
+//! The keys of the index of STIX ids, and the ones to look up for a document.
+//!
+//! A key includes a coarse class of the marking. Most related objects are marked alike and cannot affect each other, so they are
+//! never loaded. Markings within a restricted class can still differ, so the index also stores each [`LinkVariant`].
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
+
+use super::class::{IndexedMarkingClass, is_open};
+use super::{Graph, Node};
+use crate::formats::stix::lattice::{restriction, with, with_fixed_deadline};
+
+/// How a document relates to a STIX id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Relation {
+    /// The document has a version of the object, in this class.
+    Has(IndexedMarkingClass),
+    /// The document refers to the object from a unit of this class.
+    Names(IndexedMarkingClass),
+    /// An object of this class contains the object or identifies it as a victim.
+    Governs(IndexedMarkingClass),
+    /// The document identifies the object as a victim. A separate key keeps this from being lost among containing reports.
+    Targets,
+    /// The document is from another hub, and has a restricted version of the object.
+    Received,
+}
+
+impl Relation {
+    /// The relation's number in the index. These numbers are stored and must not change.
+    pub fn number(self) -> u8 {
+        match self {
+            Self::Targets => 0,
+            Self::Received => 1,
+            Self::Has(class) => 16 + class.number(),
+            Self::Names(class) => 32 + class.number(),
+            Self::Governs(class) => 48 + class.number(),
+        }
+    }
+}
+
+/// A key in the index of STIX ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Link {
+    /// The UUID in a STIX id.
+    pub id: ObjectUuid,
+    /// How the document relates to the id.
+    pub relation: Relation,
+}
+
+/// The markings behind a link: the object's own, and that of the part containing the id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LinkVariant([Marking; 2]);
+
+impl LinkVariant {
+    /// Equal variants have equal bytes. The index stores a keyed hash of them.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.0.iter().flat_map(codec::encode).collect()
+    }
+}
+
+impl Link {
+    /// Whether objects under this index key can differ in their restrictions, so that checking one is not enough.
+    pub fn has_variants(self) -> bool {
+        match self.relation {
+            Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => class.is_restricted(),
+            Relation::Received => true,
+            Relation::Targets => false,
+        }
+    }
+
+    /// The links to all versions of an object.
+    pub fn to_versions(id: ObjectUuid) -> impl Iterator<Item = Self> {
+        IndexedMarkingClass::all().map(move |class| Self { id, relation: Relation::Has(class) })
+    }
+
+    /// The links to all objects that refer to an object.
+    pub fn to_namers(id: ObjectUuid) -> impl Iterator<Item = Self> {
+        IndexedMarkingClass::all().map(move |class| Self { id, relation: Relation::Names(class) })
+    }
+}
+
+impl Graph {
+    /// The index links for a document published by this hub.
+    pub fn links(&self) -> BTreeSet<Link> {
+        let mut links = BTreeSet::new();
+        for node in self.nodes() {
+            let mut add = |id: &ObjectUuid, relation| links.insert(Link { id: *id, relation });
+            add(&node.uuid, Relation::Has(node.class()));
+            for (id, marking) in &node.names {
+                add(id, Relation::Names(IndexedMarkingClass::of(marking)));
+            }
+            for id in &node.definitions {
+                add(id, Relation::Names(node.class()));
+            }
+            for id in &node.governs {
+                add(id, Relation::Governs(node.class()));
+            }
+            if let Some(id) = &node.victim {
+                add(id, Relation::Targets);
+            }
+        }
+        links
+    }
+
+    /// The index links for another hub's document, whose objects can only restrict local ones that refer to them.
+    pub fn received_links(&self) -> BTreeSet<Link> {
+        let restricted = self.nodes().filter(|node| node.restricts_others() && !node.is_shared());
+        restricted.map(|node| Link { id: node.uuid, relation: Relation::Received }).collect()
+    }
+
+    /// The distinct markings that the document has under the index key `link`.
+    pub fn variants(&self, link: Link) -> BTreeSet<LinkVariant> {
+        if !link.has_variants() {
+            return BTreeSet::new();
+        }
+        self.linked(link).map(|node| node.variant(link)).collect()
+    }
+
+    /// Whether the stored objects with a link may be stricter than this document's copy of the id, or its references to it.
+    pub fn may_be_tightened_by(&self, link: Link) -> bool {
+        match link.relation {
+            Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => {
+                let own = self.versions(&link.id).map(|node| IndexedMarkingClass::of(&node.marking)).min();
+                class.may_tighten(own.unwrap_or(IndexedMarkingClass::Plain(Tlp::Clear)))
+            }
+            Relation::Received => true,
+            Relation::Targets => false,
+        }
+    }
+
+    /// The links to stored objects that may affect this document's markings, excluding marking definitions.
+    pub fn dependencies(&self) -> BTreeSet<Link> {
+        let mut links = BTreeSet::new();
+        for node in self.nodes() {
+            links.extend(Link::to_versions(node.uuid));
+            if node.is_definition() {
+                continue;
+            }
+
+            let governors = IndexedMarkingClass::all().map(Relation::Governs).chain([Relation::Targets]);
+            links.extend(governors.map(|relation| Link { id: node.uuid, relation }));
+            if node.follows_others() {
+                links.extend(Link::to_namers(node.uuid));
+            }
+
+            for (id, marking) in node.names.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
+                let stricter = IndexedMarkingClass::all()
+                    .filter(|class| class.may_tighten(IndexedMarkingClass::of(marking)))
+                    .map(Relation::Has);
+                links.extend(stricter.chain([Relation::Received]).map(|relation| Link { id: *id, relation }));
+            }
+        }
+        links
+    }
+}
+
+impl Node {
+    /// This object's markings under the index key `link`.
+    pub fn variant(&self, link: Link) -> LinkVariant {
+        LinkVariant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
+    }
+
+    /// The links to stored objects whose markings may depend on this one. Omits referring objects if `is_marking_known`.
+    pub fn dependents(&self, is_marking_known: bool) -> Vec<Link> {
+        if self.is_definition() {
+            return Link::to_namers(self.uuid).collect();
+        }
+
+        // Its other versions. One under the same plain TLP cannot be affected, except by a corrected indicator or a
+        // stricter property.
+        let class = IndexedMarkingClass::of(&self.marking);
+        let mut links = Vec::from_iter(Link::to_versions(self.uuid));
+        if !self.is_indicator() && self.strictest == self.marking && class < IndexedMarkingClass::Limited {
+            links.retain(|link| link.relation != Relation::Has(class));
+        }
+
+        // The objects that refer to it, if their markings may be weaker.
+        let weaker_classes = || {
+            IndexedMarkingClass::all().filter(|other| *other == IndexedMarkingClass::Open || class.may_tighten(*other))
+        };
+        if !is_marking_known {
+            links.extend(weaker_classes().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
+        }
+
+        // The objects that it refers to: its victim under any marking, and others if it can restrict them.
+        for id in self.names.keys() {
+            if self.victim == Some(*id) {
+                links.extend(Link::to_versions(*id));
+            } else if self.governs.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
+                links.extend(weaker_classes().map(|other| Link { id: *id, relation: Relation::Has(other) }));
+            }
+        }
+        links
+    }
+
+    /// Whether this object may restrict referenced objects that have `link`, beyond adding terms of use.
+    pub fn may_restrict(&self, link: Link) -> bool {
+        restriction(&self.marking).is_some()
+            || matches!(link.relation, Relation::Has(IndexedMarkingClass::Plain(tlp)) if tlp < self.marking.tlp)
+    }
+
+    /// Whether this object may change the marking or the values of one that [`Node::dependents`] found.
+    pub fn may_change(&self, other: &Self) -> bool {
+        if self.is_definition() {
+            return other.definitions.contains(&self.uuid);
+        }
+
+        // Another version of the same object.
+        if self.uuid == other.uuid {
+            let has_stricter_part = self.strictest != self.marking && self.digest != other.digest;
+            return would_change(&self.marking, &other.marking)
+                || has_stricter_part
+                || (self.corrects(other) && other.has_values);
+        }
+
+        // An object that refers to this one, or that this one reveals as a victim.
+        let changes_reference =
+            other.names.get(&self.uuid).is_some_and(|reference| would_change(&self.marking, reference));
+        let is_new_victim =
+            self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
+        if changes_reference || is_new_victim {
+            return true;
+        }
+
+        // Otherwise `other` must inherit its marking from this object.
+        if !self.names.contains_key(&other.uuid) || !other.follows_others() {
+            return false;
+        }
+        if is_open(&other.marking) {
+            return true;
+        }
+        if self.governs.contains(&other.uuid) {
+            return would_change(&self.marking, &other.marking);
+        }
+
+        // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.
+        let own_licences = HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
+        would_change(&self.marking, &with(&other.marking, own_licences))
+    }
+}
+
+/// Whether `source` is stricter than `target` in some respect, or is final while `target` is provisional.
+fn would_change(source: &Marking, target: &Marking) -> bool {
+    !target.at_least_as_strict_as(source) || (is_open(target) && !is_open(source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terms_of_use_reach_members_and_a_colour_reaches_all_that_is_named() {
+        let mut named = Node::new(Marking::new(Tlp::Green));
+        named.uuid = ObjectUuid([1; 16]);
+        let namer = |tlp, is_container: bool| {
+            let terms =
+                HandlingRules { licences: ["Copyright Ferry Labs".to_owned()].into(), ..HandlingRules::new(tlp) };
+            let mut node = Node::new(Marking::stated(terms).unwrap());
+            node.names.insert(named.uuid, node.marking.clone());
+            node.governs.extend(is_container.then_some(named.uuid));
+            node
+        };
+        assert!(!namer(Tlp::Green, false).may_change(&named));
+        assert!(namer(Tlp::Green, true).may_change(&named));
+        assert!(namer(Tlp::Amber, false).may_change(&named));
+    }
+}

@@ -1,0 +1,216 @@
+//! The objects of a document as nodes of a graph that spans documents (`protocol-spec/04-object.md`, 4.11).
+//!
+//! A [`Graph`] is read from units, so a stored document and a new one look alike. It gives the [`Link`]s under which the document is
+//! indexed, and those under which its neighbours are found. The neighbours form a [`MarkingContext`], in which the document is parsed.
+
+mod class;
+mod context;
+mod floors;
+mod index;
+mod link;
+mod node;
+mod restate;
+mod scope;
+mod statement;
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::Units;
+
+pub use class::IndexedMarkingClass;
+pub use context::{MarkingContext, StoredObjectTrust};
+pub use floors::keep_markings;
+pub use index::Graph;
+pub use link::{Link, LinkVariant, Relation};
+pub use node::Node;
+pub use restate::{
+    BundleIdentity, as_tightening, documents, identities, is_reassessed, is_tightening, may_have_label, reassessed,
+    renamed, renumbered, restated, restated_for, self_marked, uuid_and_version, without_inherited,
+};
+
+use super::document::{LABELLED, OBJECTS, header_of, strings};
+use super::lattice::with_fixed_deadline;
+use crate::values::json::keys;
+
+pub use self::{
+    BundleIdentity as Identity, IndexedMarkingClass as Class, LinkVariant as Variant, MarkingChange as Change,
+    MarkingContext as Context, StoredObjectTrust as Standing,
+}; // former names
+
+/// How a document's markings changed when it was re-marked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MarkingChange {
+    /// No change.
+    None,
+    /// Some markings were relaxed, and none tightened.
+    Wider,
+    /// Some markings were tightened or an indicator lost its values, and none were relaxed.
+    Stricter,
+    /// Some markings were tightened and others relaxed.
+    Mixed,
+}
+
+impl Graph {
+    /// Reads the objects of a whole or redacted document.
+    pub fn of(units: &Units) -> Self {
+        let mut graph = Self::default();
+        for (number, unit) in units.iter().enumerate() {
+            let Some(step) = member_of(&unit) else {
+                // The unit belongs to the bundle itself, not to one of its objects.
+                let mut properties = unit.attributes.iter().filter_map(|field| keys(field).next());
+                graph.has_bundle_marking |= properties.any(|key| key.contains("marking") || key == "labels");
+                continue;
+            };
+
+            // An object can be cut into several units. The first of them creates its node.
+            let position = *graph.members.entry(step.clone()).or_insert(graph.nodes.len());
+            if position == graph.nodes.len() {
+                graph.nodes.push(Node::new(unit.marking.clone()));
+            }
+            if let Some(node) = graph.nodes.get_mut(position) {
+                node.add(number, &unit);
+            }
+        }
+
+        // Index the nodes by their own ids, and by the ids that they refer to.
+        for (position, node) in graph.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
+            graph.versions.entry(node.uuid).or_default().push(position);
+            for target in node.names.keys().chain(&node.definitions) {
+                graph.namers.entry(*target).or_default().push(position);
+            }
+        }
+        graph
+    }
+
+    /// Flags the objects labelled by the publisher: those whose last marking is `label`, except the `self_marked` positions.
+    #[must_use]
+    pub fn with_label(mut self, label: Option<Tlp>, self_marked: &BTreeSet<u32>) -> Self {
+        for (position, node) in (0..).zip(&mut self.nodes) {
+            node.has_publisher_label = label.is_some() && node.last_colour == label && !self_marked.contains(&position);
+        }
+        self
+    }
+
+    /// Like [`Self::with_label`], but reads the labelled objects from the header of a document that is not yet stored.
+    #[must_use]
+    pub fn with_label_of(mut self, document: &[u8]) -> Self {
+        let labelled = BTreeSet::from_iter(header_of(document).iter().flat_map(|header| strings(header, LABELLED)));
+        self.nodes.iter_mut().for_each(|node| node.has_publisher_label = labelled.contains(node.id.as_str()));
+        self
+    }
+
+    /// The objects that other documents can depend on, in document order.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_linked())
+    }
+
+    /// The versions of an object.
+    pub fn versions(&self, id: &ObjectUuid) -> impl Iterator<Item = &Node> + use<'_> {
+        self.at(self.versions.get(id))
+    }
+
+    /// The objects that match a link. For [`Relation::Has`] these are all versions, since the newest one decides.
+    pub fn linked(&self, link: Link) -> impl Iterator<Item = &Node> {
+        let by_id =
+            if matches!(link.relation, Relation::Has(_) | Relation::Received) { &self.versions } else { &self.namers };
+        self.at(by_id.get(&link.id)).filter(move |node| match link.relation {
+            Relation::Names(class) => {
+                node.names.get(&link.id).is_some_and(|marking| IndexedMarkingClass::of(marking) == class)
+                    || (node.class() == class && node.definitions.contains(&link.id))
+            }
+            Relation::Governs(class) => node.class() == class && node.governs.contains(&link.id),
+            Relation::Targets => node.victim == Some(link.id),
+            Relation::Has(_) | Relation::Received => true,
+        })
+    }
+
+    /// Whether `node` may be restricted only because a held object in this document refers to it.
+    pub fn holds_back(&self, node: &Node) -> bool {
+        node.follows_others() && self.at(self.namers.get(&node.uuid)).any(Node::is_held)
+    }
+
+    /// The document's ids, excluding definitions and identities, which unrelated documents share.
+    pub fn content_ids(&self) -> BTreeSet<ObjectUuid> {
+        self.nodes().filter(|node| restate::is_content(&node.id)).map(|node| node.uuid).collect()
+    }
+
+    /// Whether another document has the same objects in the same order, however they are marked and cut into units.
+    pub fn has_objects_of(&self, other: &Self) -> bool {
+        self.nodes.iter().map(|node| node.digest).eq(other.nodes.iter().map(|node| node.digest))
+    }
+
+    /// The ids of the objects that are marked differently than in an earlier version with the same content.
+    pub fn changed_ids(&self, earlier: &Self) -> BTreeSet<String> {
+        let markings = |node: &Node| (node.digest, node.marking.clone(), node.strictest.clone());
+        let before = BTreeSet::from_iter(earlier.nodes().map(markings));
+        let changed = self.nodes().filter(|node| !node.is_definition() && !before.contains(&markings(node)));
+        changed.map(|node| node.id.clone()).collect()
+    }
+
+    fn at<'g>(&'g self, positions: Option<&'g Vec<usize>>) -> impl Iterator<Item = &'g Node> + use<'g> {
+        positions.into_iter().flatten().filter_map(|position| self.nodes.get(*position))
+    }
+
+    fn node_of(&self, unit: &Unit) -> Option<&Node> {
+        self.nodes.get(*self.members.get(member_of(unit)?)?)
+    }
+}
+
+/// Compares two markings of the same content, however they are cut into units.
+pub fn compare(before: &Units, after: &Units) -> MarkingChange {
+    let before = markings_by_field(before);
+    let after = markings_by_field(after);
+    let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
+        Some(new) if new == old => MarkingChange::None,
+        // An explicit label that replaces a default or a pending review counts as a relaxation.
+        Some(new) if old.at_least_as_strict_as(new) || class::is_open(old) && new.tlp <= old.tlp => {
+            MarkingChange::Wider
+        }
+        _ => MarkingChange::Stricter,
+    };
+    let changes = BTreeSet::from_iter(before.iter().map(of_field));
+    if changes.contains(&MarkingChange::Wider) && changes.contains(&MarkingChange::Stricter) {
+        return MarkingChange::Mixed;
+    }
+    changes.last().copied().unwrap_or(MarkingChange::None)
+}
+
+/// Whether two copies have the same units under the same markings, apart from destroy-by times.
+pub fn are_marked_alike(one: &Units, other: &Units) -> bool {
+    let are_alike = |one: &Unit, other: &Unit| {
+        (one.kind, &one.type_name, one.uuid, &one.attributes)
+            == (other.kind, &other.type_name, other.uuid, &other.attributes)
+            && (one.marking == other.marking
+                || with_fixed_deadline(&one.marking) == with_fixed_deadline(&other.marking))
+    };
+    one.len() == other.len() && one.iter().zip(other.iter()).all(|(one, other)| are_alike(&one, &other))
+}
+
+/// Markings keyed by object and field digest. Omits the title and the container's creator, which are derived.
+fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
+    let graph = Graph::of(units);
+    let mut markings = HashMap::<_, Marking>::new();
+    for unit in units.iter() {
+        let Some(node) = graph.node_of(&unit) else { continue };
+        let fields: Vec<u64> = match node::is_value(&unit) {
+            true => unit.attributes.iter().take(1).map(node::digest_of).collect(),
+            false => node::stated(&unit).map(node::digest_of).collect(),
+        };
+        for field in fields {
+            let known = markings.entry((node.digest, field)).or_insert_with(|| unit.marking.clone());
+            *known = known.merge(&unit.marking);
+        }
+    }
+    markings
+}
+
+/// The member of `objects` that a unit belongs to.
+fn member_of(unit: &Unit) -> Option<&PathStep> {
+    match unit.attributes.first()?.path.as_slice() {
+        [PathStep::Key(list), member, _, ..] if list == OBJECTS => Some(member),
+        _ => None,
+    }
+}

@@ -1,0 +1,330 @@
+//! One version of a STIX object, read from its units.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::sync::{LazyLock, OnceLock};
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use jiff::Timestamp;
+
+use super::IndexedMarkingClass;
+use super::class::is_open;
+use crate::formats::stix::definition::id_of_colour;
+use crate::formats::stix::document::OBJECTS;
+use crate::formats::stix::references::each_id;
+use crate::formats::stix::units::REFERENCE;
+use crate::formats::stix::validate::{UUID_CHARS, is_observable, split_id};
+use crate::formats::stix::{colour_of, is_well_known};
+use crate::values::fields::text;
+use crate::values::json::{self, is_derived, keys};
+
+const DEFINITION: &str = "marking-definition--";
+const EXTENSION: &str = "extension-definition--";
+/// Types whose objects come from public catalogs, such as ATT&CK and CVE.
+const CATALOG_TYPES: [&str; 2] = ["attack-pattern", "vulnerability"];
+/// Further types that unrelated reports have in common.
+const KNOWLEDGE_TYPES: [&str; 6] = ["campaign", "course-of-action", "intrusion-set", "malware", "threat-actor", "tool"];
+
+/// The explicit marking in an object's text, excluding terms of use and the publisher's label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ExplicitMarking {
+    Nothing,
+    /// A TLP for the whole object, and nothing else.
+    Tlp(Tlp),
+    /// Any other restriction, a hint of one in text, or something unreadable.
+    Other,
+}
+
+/// One version of a STIX object.
+pub struct Node {
+    /// The UUID in its id.
+    pub uuid: ObjectUuid,
+    /// The marking definitions that it refers to, except well-known ones.
+    pub definitions: BTreeSet<ObjectUuid>,
+    /// The STIX id; empty if a redacted copy lacks it.
+    pub(super) id: String,
+    /// The marking of the object as a whole.
+    pub(super) marking: Marking,
+    /// The strictest marking of the object and its properties, excluding optional references.
+    pub(super) strictest: Marking,
+    pub(super) modified: Option<Timestamp>,
+    /// A hash of the content, valid only within this process.
+    pub(super) digest: u64,
+    /// The ids that it refers to, each with the marking of the reference.
+    pub(super) names: BTreeMap<ObjectUuid, Marking>,
+    /// The ids of its members and victim, and of a report's author.
+    pub(super) governs: BTreeSet<ObjectUuid>,
+    pub(super) victim: Option<ObjectUuid>,
+    pub(super) creator: Option<ObjectUuid>,
+    /// The numbers of its units, ascending.
+    pub(super) units: Vec<usize>,
+    pub(super) has_values: bool,
+    /// The TLP of its last marking reference, if that has the form of a publisher's label.
+    pub(super) last_colour: Option<Tlp>,
+    pub(super) has_publisher_label: bool,
+    /// The marking in the object's own JSON, parsed on first use.
+    pub(super) statement: OnceLock<ExplicitMarking>,
+    /// Whether it is a sector, a country or a region.
+    is_category: bool,
+    has_colour: bool,
+    detection: Option<DetectionFields>,
+}
+
+/// The properties that determine what an indicator detects.
+#[derive(Clone, Copy)]
+struct DetectionFields {
+    pattern: u64,
+    is_revoked: bool,
+    valid_until: Timestamp,
+}
+
+impl Node {
+    /// Creates an empty node under the marking of its first unit. [`Self::add`] fills in the rest from each unit.
+    pub(super) fn new(marking: Marking) -> Self {
+        Self {
+            uuid: ObjectUuid([0; 16]),
+            definitions: BTreeSet::new(),
+            id: String::new(),
+            strictest: marking.clone(),
+            marking,
+            modified: None,
+            digest: 0,
+            names: BTreeMap::new(),
+            governs: BTreeSet::new(),
+            victim: None,
+            creator: None,
+            units: Vec::new(),
+            has_values: false,
+            last_colour: None,
+            has_publisher_label: false,
+            statement: OnceLock::new(),
+            is_category: false,
+            has_colour: false,
+            detection: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, number: usize, unit: &Unit) {
+        self.units.push(number);
+        self.has_values |= is_value(unit);
+
+        if let Some(id) = property(unit, "id")
+            && let Some((_, uuid)) = split_id(&id)
+        {
+            self.id = id.into_owned();
+            self.uuid = uuid;
+            self.marking = unit.marking.clone();
+            self.read_properties(unit);
+        }
+        if unit.type_name != REFERENCE && stated(unit).next().is_some() {
+            self.strictest = self.strictest.merge(&unit.marking);
+        }
+
+        let is_2_1 = self.is_shared() || field(unit, "spec_version").is_some();
+        for field in stated(unit) {
+            // A sum, because the order of fields depends on how the object is cut.
+            self.digest = self.digest.wrapping_add(digest_of(field));
+            self.add_ids(field, unit, is_2_1);
+        }
+    }
+
+    fn read_properties(&mut self, unit: &Unit) {
+        let time = |key| property(unit, key)?.parse::<Timestamp>().ok();
+        self.modified = time("modified");
+        self.is_category = match self.type_name() {
+            "identity" => property(unit, "identity_class").as_deref() == Some("class"),
+            "location" => {
+                ["city", "street_address", "postal_code", "latitude"].iter().all(|key| field(unit, key).is_none())
+            }
+            _ => false,
+        };
+
+        if matches!(property(unit, "relationship_type").as_deref(), Some("targets" | "compromises")) {
+            self.victim = property(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
+            self.governs.extend(self.victim);
+        }
+
+        self.detection = property(unit, "pattern").map(|pattern| DetectionFields {
+            pattern: HASHER.hash_one(pattern),
+            is_revoked: field(unit, "revoked").is_some_and(|field| field.value == "true"),
+            valid_until: time("valid_until").unwrap_or(Timestamp::MAX),
+        });
+    }
+
+    /// Records the marking definition or the other objects that a field refers to.
+    fn add_ids(&mut self, field: &Attribute, unit: &Unit, is_2_1: bool) {
+        let key = keys(field).nth(1).unwrap_or_default();
+
+        // The length is tested first, so that short values need not be decoded.
+        if field.value.len() > DEFINITION.len()
+            && key != "id"
+            && let Some(id) = text(field)
+            && id.starts_with(DEFINITION)
+        {
+            self.add_definition_reference(&id, key, is_2_1);
+            return;
+        }
+
+        each_id(field, &mut |(_, id)| {
+            if id == self.uuid {
+                return;
+            }
+            self.names.entry(id).or_insert_with(|| unit.marking.clone());
+
+            // A container passes its marking on to its members, and a report also to its author.
+            let passes_marking = match self.type_name() {
+                "note" | "opinion" => false,
+                "report" | "grouping" if key == "created_by_ref" => true,
+                type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
+            };
+            if passes_marking {
+                self.governs.insert(id);
+            }
+
+            if key == "created_by_ref" && self.creator.is_none() {
+                self.creator = Some(id);
+            }
+        });
+    }
+
+    /// Records that the property `key` refers to the marking definition `id`.
+    fn add_definition_reference(&mut self, id: &str, key: &str, is_2_1: bool) {
+        if key == "object_marking_refs" {
+            // The publisher's label uses TLP 1 ids only for STIX 2.0.
+            let is_label = |tlp: &Tlp| id_of_colour(*tlp, true) == id || id_of_colour(*tlp, is_2_1) == id;
+            self.has_colour |= colour_of(id).is_some();
+            self.last_colour = colour_of(id).filter(is_label);
+        }
+
+        if let Some((_, uuid)) = split_id(id)
+            && !is_well_known(id)
+        {
+            self.definitions.insert(uuid);
+        }
+    }
+
+    /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are common and have no effect.
+    pub(super) fn is_linked(&self) -> bool {
+        let is_plain_extension = self.id.starts_with(EXTENSION) && !self.has_colour;
+        let is_standard = self.is_definition() && is_well_known(&self.id);
+        !self.id.is_empty() && !is_plain_extension && !is_standard
+    }
+
+    /// Whether it is a marking definition.
+    pub fn is_definition(&self) -> bool {
+        self.id.starts_with(DEFINITION)
+    }
+
+    /// Whether it is an observable, whose id is derived from its value and so has no owner.
+    pub fn is_shared(&self) -> bool {
+        is_observable(self.type_name())
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.marking.held.is_some()
+    }
+
+    /// Whether `other` has the same marking, and either both or neither state it explicitly.
+    pub fn has_marking_of(&self, other: &Self) -> bool {
+        self.marking == other.marking && self.states_colour() == other.states_colour()
+    }
+
+    /// Whether `other` has the same content and marking. A definition's marking is derived from its users and is ignored.
+    pub fn is_copy_of(&self, other: &Self) -> bool {
+        let is_marked_alike = self.has_marking_of(other) && self.strictest == other.strictest;
+        self.digest == other.digest && (self.is_definition() || is_marked_alike)
+    }
+
+    pub(super) fn class(&self) -> IndexedMarkingClass {
+        IndexedMarkingClass::of(&self.strictest)
+    }
+
+    /// Whether its producer has given it a standard TLP marking.
+    pub(super) fn states_colour(&self) -> bool {
+        self.has_colour && !self.has_publisher_label
+    }
+
+    pub(super) fn is_labelled(&self) -> bool {
+        !self.marking.tlp_is_default
+    }
+
+    pub(super) fn is_report(&self) -> bool {
+        !self.governs.is_empty() && !self.is_shared() && !matches!(self.type_name(), "observed-data" | "relationship")
+    }
+
+    pub(super) fn is_catalog_entry(&self) -> bool {
+        self.is_category || CATALOG_TYPES.contains(&self.type_name())
+    }
+
+    /// Whether the object is background knowledge, such as a malware family, rather than evidence from one case.
+    pub(super) fn is_knowledge(&self) -> bool {
+        self.is_catalog_entry() || KNOWLEDGE_TYPES.contains(&self.type_name())
+    }
+
+    /// Whether the object's marking depends on the objects that refer to it.
+    pub(super) fn follows_others(&self) -> bool {
+        !self.states_colour() || is_open(&self.marking)
+    }
+
+    /// Whether it is explicitly restricted, rather than just unlabelled.
+    pub(super) fn restricts_others(&self) -> bool {
+        !self.is_definition() && !self.marking.tlp_is_default && IndexedMarkingClass::of(&self.marking).is_restricted()
+    }
+
+    /// Whether this is a later version that revokes `earlier`, changes its pattern or shortens its validity.
+    pub(super) fn corrects(&self, earlier: &Self) -> bool {
+        let differs = |(new, old): (DetectionFields, DetectionFields)| {
+            !old.is_revoked && (new.is_revoked || new.pattern != old.pattern || new.valid_until < old.valid_until)
+        };
+        self.modified > earlier.modified && self.detection.zip(earlier.detection).is_some_and(differs)
+    }
+
+    /// Whether it has a pattern.
+    pub fn is_indicator(&self) -> bool {
+        self.detection.is_some()
+    }
+
+    pub(super) fn type_name(&self) -> &str {
+        self.id.get(..self.id.len().saturating_sub("--".len() + UUID_CHARS)).unwrap_or_default()
+    }
+}
+
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+/// Hashes a field's keys and value. Ordinals are excluded, because they change with markings.
+pub(super) fn digest_of(field: &Attribute) -> u64 {
+    let mut hasher = HASHER.build_hasher();
+    keys(field).chain([field.value.as_str()]).for_each(|text| text.hash(&mut hasher));
+    hasher.finish()
+}
+
+pub(super) fn json_of(units: impl Iterator<Item = Unit>) -> Option<String> {
+    let mut text = None;
+    let rebuilt = json::each_member(&units.collect(), &[OBJECTS], |member| {
+        text = Some(member.json);
+        Ok(())
+    });
+    rebuilt.ok().and(text)
+}
+
+/// A unit's original fields, excluding derived and generalised ones.
+pub(super) fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
+    unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !is_derived(field))
+}
+
+/// Whether a unit is a value that was taken from a pattern or an observable.
+pub(super) fn is_value(unit: &Unit) -> bool {
+    unit.kind == UnitKind::Attribute
+}
+
+fn field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
+    let has_key = |field: &Attribute| matches!(field.path.as_slice(), [_, _, PathStep::Key(last)] if last == key);
+    unit.attributes.iter().find(|field| has_key(field) && !is_derived(field))
+}
+
+fn property<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
+    text(field(unit, key)?)
+}

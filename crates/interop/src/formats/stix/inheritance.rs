@@ -1,0 +1,367 @@
+//! Computes the markings that unlabelled objects inherit from the objects that refer to them.
+//!
+//! A member inherits the markings of its containers. An object referenced only by restricted objects gets the least strict of their
+//! restrictions. The rules are monotonic, so the result is independent of object order, and each reference is followed a bounded
+//! number of times.
+
+use std::collections::{HashSet, VecDeque};
+use std::rc::Rc;
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::links::{ReferenceKind, StixReference};
+use crate::formats::format::ParseError;
+use crate::values::labelling::StatedHandling;
+
+/// Maximum average number of propagations per reference. Real documents have few distinct markings.
+const PASSES_MAX: usize = 64;
+
+/// Types that describe the attacker. They are meant to be shared, and identify no victim or source.
+#[rustfmt::skip] // A table.
+const THREAT_TYPES: [&str; 9] = [
+    "attack-pattern", "campaign", "course-of-action", "indicator", "intrusion-set", "malware", "threat-actor", "tool", "vulnerability",
+];
+
+pub(super) struct InheritanceNode<'n> {
+    pub(super) type_name: &'n str,
+    pub(super) stated: Rc<StatedHandling>,
+    pub(super) has_own_label: bool,
+    pub(super) is_personal: bool,
+    pub(super) is_foreign: bool,
+    /// An externally imposed restriction, which may come from an object that this one depends on.
+    pub(super) imposed: Option<Tlp>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct InheritanceResult {
+    /// The markings of its containers.
+    pub(super) inherited: Option<Rc<StatedHandling>>,
+    /// The minimum TLP inherited from the objects that refer to this one.
+    pub(super) floor: Option<Tlp>,
+    /// The overall restriction, including those of the objects that it depends on.
+    pub(super) restriction: Option<Tlp>,
+}
+
+/// A node of the inheritance graph: all current versions of a STIX id, or one superseded version.
+#[derive(Clone, Default)]
+struct Vertex {
+    stated: Rc<StatedHandling>,
+    /// Some version has no label of its own.
+    is_open: bool,
+    is_threat: bool,
+    is_personal: bool,
+    is_report: bool,
+    restriction: Option<Tlp>,
+    imposed: Option<Tlp>,
+    outgoing: Vec<usize>,
+    /// The vertices that must be at least as strict as this one.
+    dependents: Vec<usize>,
+}
+
+struct ReferenceEdge {
+    from: usize,
+    to: usize,
+    relation: ReferenceKind,
+    restriction: Option<Tlp>,
+    /// Whether this reference, as long as it is unrestricted, keeps its target from inheriting other references' restrictions.
+    vouches: bool,
+    /// Whether the edge is from another owner's object. Such an edge never keeps its target unrestricted.
+    is_foreign: bool,
+}
+
+pub(super) struct InheritanceGraph {
+    vertices: Vec<Vertex>,
+    edges: Vec<ReferenceEdge>,
+    /// The edges of replaced versions, each with the vertex of their id.
+    replaced: Vec<(usize, ReferenceEdge)>,
+}
+
+impl InheritanceGraph {
+    pub(super) fn new(count: usize) -> Self {
+        Self { vertices: vec![Vertex::default(); count], edges: Vec::new(), replaced: Vec::new() }
+    }
+
+    /// Adds a version to the vertex `index`. `current_index` is the vertex of the current versions, and differs for a replaced one.
+    pub(super) fn add<'l, 'a: 'l>(
+        &mut self,
+        index: usize,
+        current_index: usize,
+        node: InheritanceNode<'_>,
+        links: impl Iterator<Item = (usize, &'l StixReference<'a>)>,
+    ) {
+        let Some(vertex) = self.vertices.get_mut(index) else { return };
+
+        // Several versions can share a vertex, which gets the strictest of their labels.
+        vertex.restriction = vertex.restriction.max(restriction(&node.stated));
+        let needs_no_merge = *vertex.stated == StatedHandling::default() || vertex.stated == node.stated;
+        vertex.stated = if needs_no_merge { node.stated } else { Rc::new(vertex.stated.and(&node.stated)) };
+        vertex.is_open |= !node.has_own_label;
+        vertex.is_threat = THREAT_TYPES.contains(&node.type_name);
+        vertex.is_personal |= node.is_personal;
+        vertex.is_report = matches!(node.type_name, "report" | "grouping");
+        vertex.imposed = vertex.imposed.max(node.imposed);
+
+        for (to, link) in links.filter(|(to, _)| *to != current_index) {
+            // A reference vouches for its target if it shows that the target may be known.
+            // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
+            let vouches = link.relation == ReferenceKind::Creator
+                || (node.has_own_label && link.relation != ReferenceKind::Member);
+            let StixReference { relation, restriction, .. } = *link;
+            let edge = ReferenceEdge { from: index, to, relation, restriction, vouches, is_foreign: node.is_foreign };
+
+            if index != current_index {
+                self.replaced.push((current_index, ReferenceEdge { vouches: false, ..edge }));
+                continue;
+            }
+            self.edges.push(edge);
+            if link.is_required
+                && let Some(target) = self.vertices.get_mut(to)
+            {
+                target.dependents.push(index);
+            }
+        }
+    }
+
+    /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
+    pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<InheritanceResult>, ParseError> {
+        self.connect();
+        let mut states = RestrictionPropagation::run(&self);
+
+        // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
+        let mut is_changed = false;
+        for (vertex, state) in self.vertices.iter_mut().zip(&states) {
+            if vertex.imposed > state.any {
+                vertex.restriction = vertex.imposed;
+                is_changed = true;
+            }
+        }
+        if is_changed {
+            states = RestrictionPropagation::run(&self);
+        }
+
+        let outcome = |(state, inherited): (VertexState, _)| InheritanceResult {
+            inherited,
+            floor: state.floor,
+            restriction: state.any,
+        };
+        Ok(states.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
+    }
+
+    /// Finalises the edges. A replaced version still restricts its targets, unless a current version also refers to them.
+    fn connect(&mut self) {
+        if !self.replaced.is_empty() {
+            let current: HashSet<_> = self.edges.iter().map(|edge| (edge.from, edge.to)).collect();
+            let dropped = self.replaced.drain(..).filter(|(of_id, edge)| !current.contains(&(*of_id, edge.to)));
+            self.edges.extend(dropped.map(|(_, edge)| edge));
+        }
+        self.edges.retain(|edge| self.vertices.get(edge.to).is_some_and(|target| target.is_open));
+        for (number, edge) in self.edges.iter_mut().enumerate() {
+            edge.vouches |= self.vertices.get(edge.to).is_some_and(|target| target.is_threat);
+            edge.vouches &= !edge.is_foreign;
+            if let Some(source) = self.vertices.get_mut(edge.from) {
+                source.outgoing.push(number);
+            }
+        }
+    }
+
+    fn outgoing(&self, at: usize) -> impl Iterator<Item = (usize, &ReferenceEdge)> {
+        let numbers = self.vertices.get(at).into_iter().flat_map(|vertex| &vertex.outgoing);
+        numbers.filter_map(|number| Some((*number, self.edges.get(*number)?)))
+    }
+
+    /// The labels of each vertex after inheriting from its containers or the reports that it wrote. `None` if it inherits nothing.
+    fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<StatedHandling>>>, ParseError> {
+        let all_labels = self.propagate_to_members(intern)?;
+        let authored_reports = self.authors(&all_labels);
+
+        let mut results = Vec::with_capacity(all_labels.len());
+        for ((vertex, labels), report) in self.vertices.iter().zip(all_labels).zip(authored_reports) {
+            results.push(match report {
+                Some(report) if labels.tlp.is_none() => {
+                    Some(Rc::new(StatedHandling { role: labels.role, ..labels.and(&report) }))
+                }
+                _ if labels != vertex.stated => Some(labels),
+                _ => None,
+            });
+        }
+        Ok(results)
+    }
+
+    /// Passes the labels of containers to their members, and to the members of those. Returns the labels of every vertex.
+    fn propagate_to_members(&self, intern: Intern<'_>) -> Result<Vec<Rc<StatedHandling>>, ParseError> {
+        let mut labels: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
+        let mut queue = VecDeque::from_iter(0..labels.len());
+        let mut queued_flags = vec![true; labels.len()];
+        let mut passes = 0;
+
+        while let Some(container) = queue.pop_front() {
+            let Some(container_labels) = labels.get(container).cloned() else { continue };
+            if let Some(is_queued) = queued_flags.get_mut(container) {
+                *is_queued = false;
+            }
+
+            for (_, edge) in self.outgoing(container).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
+                passes += 1;
+                let Some(member_labels) = labels.get_mut(edge.to) else { continue };
+
+                // Members do not inherit the container's identifier role.
+                let merged = StatedHandling { role: member_labels.role, ..member_labels.and(&container_labels) };
+                if merged == **member_labels {
+                    continue;
+                }
+
+                // The member has become stricter, so its own members must be visited again.
+                *member_labels = intern(&merged)?;
+                if let Some(is_queued) = queued_flags.get_mut(edge.to)
+                    && !*is_queued
+                {
+                    *is_queued = true;
+                    queue.push_back(edge.to);
+                }
+            }
+
+            // Bound the work that a crafted document can cause.
+            if passes > PASSES_MAX * self.edges.len() {
+                return Err(ParseError::Overfull);
+            }
+        }
+        Ok(labels)
+    }
+
+    /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.
+    fn authors(&self, stated: &[Rc<StatedHandling>]) -> Vec<Option<Rc<StatedHandling>>> {
+        let mut authors: Vec<Option<Rc<StatedHandling>>> = vec![None; stated.len()];
+        let rank = |stated: &Rc<StatedHandling>| {
+            (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone())
+        };
+
+        for edge in &self.edges {
+            if edge.relation != ReferenceKind::Creator || edge.restriction.is_some() {
+                continue;
+            }
+
+            let Some(source) = self.vertices.get(edge.from) else { continue };
+            let Some(creator) = self.vertices.get(edge.to) else { continue };
+            let Some(report) = stated.get(edge.from) else { continue };
+            if !source.is_report || creator.is_personal || report.tlp.is_none() {
+                continue;
+            }
+
+            // Of several reports, keep the least restricted.
+            let Some(known) = authors.get_mut(edge.to) else { continue };
+            if known.as_ref().is_none_or(|known| rank(report) < rank(known)) {
+                *known = Some(report.clone());
+            }
+        }
+        authors
+    }
+}
+
+/// The TLP restriction implied by an object's own labels, if it is AMBER or stricter.
+fn restriction(stated: &StatedHandling) -> Option<Tlp> {
+    let implied = [stated.held.map(|_| Tlp::Red), stated.groups.as_ref().map(|_| Tlp::AmberStrict)];
+    implied.into_iter().chain([stated.tlp, stated.floor]).flatten().max().filter(|tlp| *tlp >= Tlp::Amber)
+}
+
+type Intern<'i> = &'i mut dyn FnMut(&StatedHandling) -> Result<Rc<StatedHandling>, ParseError>;
+
+/// The restriction of a vertex so far, and counts of its unrestricted incoming edges.
+#[derive(Clone, Default)]
+struct VertexState {
+    /// Whether it is restricted by its own text or by the objects that name it.
+    is_direct: bool,
+    /// The TLP imposed by the objects that refer to it.
+    floor: Option<Tlp>,
+    /// The strictest TLP, including those of the objects that it depends on.
+    any: Option<Tlp>,
+    is_named_by_restricted: bool,
+    /// Unrestricted incoming edges with `vouches` set. `namers` counts those that are not from a container.
+    vouchers: usize,
+    namers: usize,
+}
+
+/// Propagates restrictions one TLP level at a time, strictest first, so that a vertex's first level is final.
+struct RestrictionPropagation<'g> {
+    graph: &'g InheritanceGraph,
+    tlp: Tlp,
+    states: Vec<VertexState>,
+    is_closed: Vec<bool>,
+    /// Vertices that are found to be restricted, and whether directly.
+    found: Vec<(usize, bool)>,
+}
+
+impl<'g> RestrictionPropagation<'g> {
+    /// Computes how strictly each vertex is restricted, by its own labels and through the references to and from
+    /// it.
+    fn run(graph: &'g InheritanceGraph) -> Vec<VertexState> {
+        // Count each vertex's incoming edges. The counts fall as edges turn out to be restricted.
+        let mut states = vec![VertexState::default(); graph.vertices.len()];
+        for edge in &graph.edges {
+            if let Some(target) = states.get_mut(edge.to) {
+                target.vouchers += usize::from(edge.vouches);
+                target.namers += usize::from(edge.relation != ReferenceKind::Member && !edge.is_foreign);
+            }
+        }
+
+        let mut propagation =
+            Self { graph, tlp: Tlp::Red, states, is_closed: vec![false; graph.edges.len()], found: Vec::new() };
+
+        // Strictest level first, so that the first level to reach a vertex is final.
+        for tlp in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber] {
+            propagation.tlp = tlp;
+
+            // Start from whatever is restricted at this level in its own right.
+            for (index, vertex) in graph.vertices.iter().enumerate() {
+                if vertex.restriction == Some(tlp) {
+                    propagation.found.push((index, true));
+                }
+            }
+            for (number, edge) in graph.edges.iter().enumerate() {
+                if edge.restriction == Some(tlp) {
+                    propagation.close(number, edge, true);
+                }
+            }
+
+            // Restricting one vertex can add others to the list.
+            while let Some((at, is_direct)) = propagation.found.pop() {
+                propagation.restrict(at, is_direct);
+            }
+        }
+        propagation.states
+    }
+
+    fn restrict(&mut self, at: usize, is_direct: bool) {
+        let graph = self.graph;
+        let Some((state, vertex)) = self.states.get_mut(at).zip(graph.vertices.get(at)) else { return };
+        if state.is_direct || (!is_direct && state.any.is_some()) {
+            return;
+        }
+
+        state.is_direct = is_direct;
+        if state.any.is_none() {
+            state.any = Some(self.tlp);
+            self.found.extend(vertex.dependents.iter().map(|dependent| (*dependent, false)));
+        }
+        graph.outgoing(at).for_each(|(number, edge)| self.close(number, edge, is_direct));
+    }
+
+    /// Marks an edge as restricted: directly, or only because its source depends on a restricted object.
+    fn close(&mut self, number: usize, edge: &ReferenceEdge, is_direct: bool) {
+        let Some((target, vertex)) = self.states.get_mut(edge.to).zip(self.graph.vertices.get(edge.to)) else { return };
+        let is_member = edge.relation == ReferenceKind::Member;
+        if self.is_closed.get_mut(number).is_some_and(|flag| !std::mem::replace(flag, true)) {
+            target.vouchers -= usize::from(edge.vouches);
+            target.namers -= usize::from(!is_member && !edge.is_foreign);
+        }
+
+        // A restricted sighting protects who saw the indicator, not the indicator itself.
+        target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == ReferenceKind::Sighted);
+        let is_restricted = (is_member && is_direct)
+            || (target.is_named_by_restricted && target.vouchers == 0)
+            || (!vertex.is_threat && !is_member && target.namers == 0);
+        if is_restricted && target.floor.is_none() {
+            target.floor = Some(self.tlp);
+            self.found.push((edge.to, true));
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Prepares a submitted STIX file: validates objects, assigns UUID and version, and applies labels and review decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+use super::definition::{definition_of, id_of_colour};
+use super::document::{DocumentHeader, ObjectEditor, StixDocument, strings};
+use super::marking_analysis::MarkingAnalysis;
+use super::object_analysis::ObjectAnalysis;
+use super::skipped::{self, LineCounter};
+use super::stored::OutsideObjects;
+use super::validate::{is_observable, text};
+use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::formats::format::ParseError;
+use crate::formats::intake::{Amendment, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel};
+use crate::values::json::{self, Value, quoted};
+
+const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
+/// For documents that are normalised already, and so have their UUID.
+pub(super) const NO_SECRET: &[u8; 32] = &[0; 32];
+
+pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<NormalisedDocument, IntakeError> {
+    let mut normalised = NormalisedDocument { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
+    let mut lines = LineCounter::of(file);
+    each_document(file, |document| {
+        // A submitted header is untrusted, so keep only the parts that restrict.
+        let mut header = DocumentHeader { answers: BTreeMap::new(), ..document.header(secret) };
+        header.other.retain(|(key, _)| key == skipped::MEMBER);
+        normalised.lacks_timestamp |= header.version.is_none();
+        let valid = skipped::set_aside(document, &mut header, &mut lines)
+            .map_err(|(offset, cause)| IntakeError::new(cause, HINT).at(file, offset))?;
+        header.write(&mut normalised.document, valid.as_deref().unwrap_or(document.content.raw));
+        Ok(())
+    })?;
+    if normalised.document.is_empty() { Err(IntakeError::new("the file is empty", HINT)) } else { Ok(normalised) }
+}
+
+/// Normalises a bundle with a new UUID without parsing it. All its objects must have passed [`validate`](super::validate()).
+/// `version` maps the summary's digest to a version number.
+pub fn normalise_validated<E>(
+    uuid: ObjectUuid,
+    bundle: &str,
+    version: impl FnOnce([u8; 32]) -> Result<u64, E>,
+) -> Result<Vec<u8>, E> {
+    let mut document = Vec::with_capacity(bundle.len() + 128);
+    DocumentHeader::new(uuid, Some(version(NATIVE.digest(&[bundle.as_bytes(), b""]))?)).write(&mut document, bundle);
+    Ok(document)
+}
+
+/// Returns the UUID, version, digest and label of each document in a normalised file.
+pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
+    let mut summaries = Vec::new();
+    each_document(file, |document| {
+        let analysis = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
+        let skipped_objects = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
+
+        summaries.push(IntakeSummary {
+            uuid: Some(document.uuid(NO_SECRET)),
+            timestamp: document.version(),
+            digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), skipped_objects.as_bytes()])),
+            label: summarise_label(&analysis),
+            distribution: None,
+        });
+        Ok(())
+    })?;
+    Ok(summaries)
+}
+
+/// The label of a whole document. It counts as labelled only if none of its objects still needs a label.
+fn summarise_label(analysis: &MarkingAnalysis<'_>) -> StatedLabel {
+    let widest = &analysis.widest;
+    match analysis.own().iter().filter_map(floor).min() {
+        Some(Tlp::Clear) => StatedLabel::Absent,
+        Some(minimum) => StatedLabel::InText(minimum),
+        None if widest.held.is_some() => StatedLabel::Unreadable,
+        None if widest.tlp_is_default => StatedLabel::Absent,
+        None => StatedLabel::Tag(widest.tlp),
+    }
+}
+
+pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+    let mut amended = Vec::with_capacity(file.len() + 128);
+    let mut amendments = amendments.iter();
+    each_document(file, |document| {
+        let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
+        let mut header = document.header(NO_SECRET);
+        header.version = timestamp.or(header.version);
+        let content = match label {
+            Some(label) => labelled(document, &survey(document, &header).map_err(refusal)?, label, &mut header),
+            None => None,
+        };
+        header.write(&mut amended, content.as_deref().unwrap_or(document.content.raw));
+        Ok(())
+    })?;
+    Ok(amended)
+}
+
+/// Applies a reviewer's correction. Returns the document's next version, and advice on making the same change at
+/// the source.
+pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
+    let value = json::parse_large(native)?;
+    let document = StixDocument::of(&value).map_err(|_| CorrectionError::Unsupported)?;
+
+    let mut header = document.header(NO_SECRET);
+    header.version = Some(header.version.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?);
+
+    let original = MarkingAnalysis::of(&document, &OutsideObjects::of_header(&document), &[])
+        .map_err(|_| CorrectionError::Unsupported)?;
+    let (content, at_the_source) = match correction {
+        Correction::Label(label) => {
+            // The label stands in for unreadable marking definitions, and goes on the objects that have none.
+            header.answers.extend(original.unreadable.iter().map(|id| (id.clone(), *label)));
+            let analysis = survey(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
+            let content = labelled(&document, &analysis, *label, &mut header);
+
+            let advice = match (&content, original.unreadable.is_empty()) {
+                (None, true) => return Err(CorrectionError::Labelled),
+                (Some(_), true) => format!("mark the objects that have no TLP as {}", label.label()),
+                (_, false) => format!("use the standard definition of {} in place of the unknown ones", label.label()),
+            };
+            (content.unwrap_or_else(|| document.content.raw.to_owned()), advice)
+        }
+        Correction::Role { elements, role } => {
+            let tag = role.tag().ok_or(CorrectionError::NoRole)?;
+            let content = tag_objects(&document, &original, elements, tag)?;
+            (content, format!("add `{tag}` to the `labels` of these objects"))
+        }
+    };
+
+    let mut native = Vec::new();
+    header.write(&mut native, &content);
+    Ok(CorrectedDocument { native, at_the_source })
+}
+
+/// Returns the document with `tag` added to the labels of the objects with these UUIDs. Fails if it has none of them.
+fn tag_objects(
+    document: &StixDocument<'_, '_>,
+    analysis: &MarkingAnalysis<'_>,
+    uuids: &BTreeSet<ObjectUuid>,
+    tag: &str,
+) -> Result<String, CorrectionError> {
+    let objects = analysis.own();
+    if !objects.iter().any(|object| uuids.contains(&object.uuid)) {
+        return Err(CorrectionError::NoElement);
+    }
+
+    let add_tag = |position: usize, object: &Value<'_>| {
+        let uuid = objects.get(position)?.uuid;
+        if uuids.contains(&uuid) { Some(appended(object, "labels", tag)) } else { None }
+    };
+    Ok(document.rewritten(add_tag, None))
+}
+
+/// Finds the objects that need a label. Missing marking definitions are ignored here, and handled during parsing.
+fn survey<'a>(document: &StixDocument<'_, 'a>, header: &DocumentHeader) -> Result<MarkingAnalysis<'a>, ParseError> {
+    let answers = header.answers.clone();
+    let outside = OutsideObjects { answers, ignores_missing: true, ..OutsideObjects::of_header(document) };
+    MarkingAnalysis::of(document, &outside, &[])
+}
+
+/// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
+fn labelled(
+    document: &StixDocument<'_, '_>,
+    analysis: &MarkingAnalysis<'_>,
+    label: Tlp,
+    header: &mut DocumentHeader,
+) -> Option<String> {
+    let is_2_1 = document.objects().any(|object| is_stix_2_1(&object));
+    let id = id_of_colour(label, is_2_1);
+
+    // TLP definitions are well known, so they can be omitted in STIX 2.0 and outside bundles.
+    let missing_definition = if is_2_1 && !analysis.by_id.contains_key(id) { definition_of(id) } else { None };
+
+    let mut is_changed = false;
+    let add_label = |position, object: &Value<'_>| {
+        // Leave an object as it is if it needs no label, or a stricter one.
+        let facts = analysis.own().get(position)?;
+        if floor(facts)? > label {
+            return None;
+        }
+
+        header.labelled.insert(facts.id.to_string());
+        is_changed = true;
+        Some(appended(object, "object_marking_refs", id))
+    };
+
+    let content = document.rewritten(add_label, missing_definition.as_deref());
+    if is_changed { Some(content) } else { None }
+}
+
+/// Only STIX 2.1 has observables as objects of their own, and they need not state their version.
+fn is_stix_2_1(object: &Value<'_>) -> bool {
+    text(object, "spec_version").as_deref() == Some("2.1")
+        || text(object, "type").is_some_and(|name| is_observable(&name))
+}
+
+/// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.
+fn floor(facts: &ObjectAnalysis<'_>) -> Option<Tlp> {
+    (!facts.is_labelled && !facts.is_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
+}
+
+/// The object's JSON with `added` appended to the list under `key`.
+fn appended(object: &Value<'_>, key: &str, added: &str) -> String {
+    let known = strings(object, key);
+    let others = known.iter().map(|known| &**known).filter(|known| *known != added);
+    let all: Vec<String> = others.chain([added]).map(quoted).collect();
+    let mut edited = ObjectEditor::of(object);
+    edited.set(key, format!("[{}]", all.join(",")));
+    edited.finish()
+}
+
+fn each_document(
+    file: &[u8],
+    mut visit: impl FnMut(&StixDocument<'_, '_>) -> Result<(), IntakeError>,
+) -> Result<(), IntakeError> {
+    let invalid = |error| IntakeError::of_json(file, error);
+    for value in json::parse_sequence(file).map_err(invalid)? {
+        let value = value.map_err(invalid)?;
+        let offset = json::offset_in(file, value.raw);
+        visit(&StixDocument::of(&value).map_err(|error| refusal(error).at(file, offset))?)?;
+    }
+    Ok(())
+}
+
+fn refusal(error: ParseError) -> IntakeError {
+    IntakeError::new(error.to_string(), HINT)
+}

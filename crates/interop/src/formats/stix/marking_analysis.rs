@@ -1,0 +1,288 @@
+//! Computes the marking of each object in a document from its labels and from the objects that refer to it.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
+
+use super::anonymous::Placeholder;
+use super::document::StixDocument;
+use super::inheritance::{InheritanceGraph, InheritanceNode};
+use super::lattice::{restriction, strictest, unrestricted, widest};
+use super::links::ReferenceKind;
+use super::object_analysis::{
+    ObjectAnalyser, ObjectAnalysis, ObjectMentions, StatedMarkingCache, WARNINGS_MAX, with_role,
+};
+use super::object_markings::restricting;
+use super::selector::Step;
+use super::stored::OutsideObjects;
+use super::versions::VersionGroups;
+use super::well_known::{colour_of, is_well_known};
+use crate::formats::format::{ParseError, Warning};
+use crate::values::labelling::{StatedHandling, printable};
+
+/// The analysed objects of a document in order, followed by the outside objects that affect it.
+pub(super) struct MarkingAnalysis<'a> {
+    pub(super) objects: Vec<ObjectAnalysis<'a>>,
+    /// The number of objects that belong to the document.
+    own: usize,
+    /// The positions of the versions of each id, ascending.
+    pub(super) by_id: HashMap<Cow<'a, str>, Vec<usize>>,
+    /// The `created_by_ref` ids in the document, each with the least restrictive marking of any such reference.
+    pub(super) creators: BTreeMap<Cow<'a, str>, Marking>,
+    /// The least restrictive marking. The bundle gets it, so that it accompanies every object.
+    pub(super) widest: Marking,
+    /// The strictest marking, used for data that belongs to no object.
+    pub(super) strictest: Marking,
+    /// The marking definitions that hold an object of the document for review.
+    pub(super) unreadable: BTreeSet<String>,
+    pub(super) warnings: Vec<Warning>,
+}
+
+impl<'a> MarkingAnalysis<'a> {
+    /// Computes the marking of each object of a document, and of the objects outside it that affect it.
+    /// `imposed` holds the markings that the document's objects received after parsing, in document order.
+    pub(super) fn of(
+        document: &StixDocument<'_, 'a>,
+        outside: &OutsideObjects<'a>,
+        imposed: &[Marking],
+    ) -> Result<Self, ParseError> {
+        // Read what each object states about itself: first the document's objects, then those outside it.
+        let mut analyser = ObjectAnalyser::new(document, outside);
+        let bundle_labels = analyser.read_bundle_labels(document);
+        analyser.add_document_objects(document, &bundle_labels, imposed)?;
+        let own = analyser.objects.len();
+        let unreadable = analyser.definitions.take_unreadable();
+        let mut warnings = std::mem::take(&mut analyser.warnings);
+        analyser.add_outside_objects(outside, &bundle_labels)?;
+
+        // Of the warnings about outside objects, keep those that may explain why the document is held for review.
+        warnings.extend(
+            analyser.warnings.into_iter().filter(|warning| matches!(warning, Warning::MissingDefinition { .. })),
+        );
+
+        let mut by_id = HashMap::<_, Vec<_>>::new();
+        for (position, object) in analyser.objects.iter().enumerate() {
+            by_id.entry(object.id.clone()).or_default().push(position);
+        }
+        let mut analysis = Self {
+            objects: analyser.objects,
+            own,
+            by_id,
+            creators: BTreeMap::new(),
+            widest: Marking::unlabelled(),
+            strictest: Marking::unlabelled(),
+            unreadable,
+            warnings,
+        };
+
+        // Pass markings along references, and between the versions of each object.
+        let versions = analysis.versions(&HashSet::new());
+        if outside.objects.is_empty() {
+            analysis.inherit(&versions, &mut analyser.markings)?;
+        } else {
+            // A stored version's label must not keep the document's unlabelled copy from inheriting.
+            let separated_versions = analysis.versions(&analysis.heirs());
+            analysis.inherit(&separated_versions, &mut analyser.markings)?;
+        }
+        analysis.impose();
+        analysis.release_skipped(outside);
+        versions.share(&mut analysis.objects, |object| &mut object.marking);
+
+        analysis.find_creators();
+        analysis.mark_definitions(&analyser.mentions);
+        analysis.assign_roles(&analyser.mentions);
+        Ok(analysis)
+    }
+
+    pub(super) fn own(&self) -> &[ObjectAnalysis<'a>] {
+        self.objects.get(..self.own).unwrap_or_default()
+    }
+
+    pub(super) fn outside(&self) -> &[ObjectAnalysis<'a>] {
+        self.objects.get(self.own..).unwrap_or_default()
+    }
+
+    /// Whether a recipient of `from` might not receive `id`. Always true within the document, as detectors have yet to run.
+    pub(super) fn may_be_hidden(&self, id: &str, from: &ObjectAnalysis<'_>) -> bool {
+        let Some(versions) = self.by_id.get(id) else { return false };
+        let is_stricter = |target: &ObjectAnalysis<'_>| {
+            !from.marking.at_least_as_strict_as(&target.marking) || target.restriction > restriction(&from.marking)
+        };
+        let mut targets = versions.iter().take(VERSIONS_COMPARED).filter_map(|at| self.objects.get(*at));
+        versions.first().is_some_and(|at| *at < self.own)
+            || versions.len() > VERSIONS_COMPARED
+            || targets.any(is_stricter)
+    }
+
+    /// The document's unlabelled members and creators. They inherit within it, whatever their stored versions state.
+    fn heirs(&self) -> HashSet<&str> {
+        let links = self.own().iter().flat_map(|facts| &facts.links);
+        let links = links.filter(|link| matches!(link.relation, ReferenceKind::Member | ReferenceKind::Creator));
+        let named: HashSet<&str> = links.map(|link| &*link.target).collect();
+        let open = self.own().iter().filter(|facts| !facts.has_own_label);
+        open.map(|facts| &*facts.id).filter(|id| named.contains(id)).collect()
+    }
+
+    /// Groups the versions of each id. For ids in `heirs`, stored versions with their own label form a separate group.
+    fn versions(&self, heirs: &HashSet<&str>) -> VersionGroups {
+        let version = |at: &usize| {
+            self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label && !facts.is_foreign))
+        };
+        let groups = self.by_id.iter().flat_map(|(id, all)| {
+            let versions = all.iter().filter_map(version);
+            let (apart, others): (Vec<_>, Vec<_>) =
+                versions.partition(|(at, _, has_label)| *has_label && *at >= self.own && heirs.contains(&**id));
+            [apart, others]
+        });
+        VersionGroups::of(self.objects.len(), groups)
+    }
+
+    /// Applies inherited markings to objects without their own label.
+    fn inherit(&mut self, versions: &VersionGroups, markings: &mut StatedMarkingCache) -> Result<(), ParseError> {
+        let graph = self.build_inheritance_graph(versions, markings)?;
+        let outcomes = graph.solve(&mut |stated| Ok(markings.intern(stated)?.0))?;
+
+        for (position, object) in self.objects.iter_mut().enumerate() {
+            let Some(outcome) = outcomes.get(versions.node(position)) else { continue };
+            object.restriction = outcome.restriction;
+            if object.has_own_label || object.is_definition() {
+                continue;
+            }
+
+            let mut stated = match &outcome.inherited {
+                Some(inherited) => object.stated.and(inherited),
+                None => StatedHandling::clone(&object.stated),
+            };
+
+            // Tell the publisher if an object of the document becomes stricter only because of what refers to it.
+            let is_tightened = outcome.floor > stated.tlp.max(stated.floor);
+            let can_warn = position < self.own && self.warnings.len() < WARNINGS_MAX;
+            if is_tightened
+                && can_warn
+                && let Some(floor) = outcome.floor
+            {
+                self.warnings.push(Warning::NamedByRestricted { place: printable(&object.id), floor });
+            }
+
+            stated.floor = stated.floor.max(outcome.floor);
+            object.floor = stated.floor.max(stated.tlp);
+            (object.stated, object.marking) = markings.intern(&stated)?;
+        }
+        Ok(())
+    }
+
+    /// Builds the graph of the references between all objects other than definitions.
+    fn build_inheritance_graph(
+        &self,
+        versions: &VersionGroups,
+        markings: &mut StatedMarkingCache,
+    ) -> Result<InheritanceGraph, ParseError> {
+        let find_vertex = |id: &str| self.by_id.get(id)?.first().map(|position| versions.of_id(*position));
+
+        let mut graph = InheritanceGraph::new(self.objects.len());
+        for (position, object) in self.objects.iter().enumerate() {
+            if object.is_definition() {
+                continue;
+            }
+
+            // Another owner's object can restrict ours, but never label them.
+            let stated = if object.is_foreign {
+                markings.intern(&restricting(&object.stated))?.0
+            } else {
+                object.stated.clone()
+            };
+            let node = InheritanceNode {
+                type_name: object.type_name(),
+                stated,
+                is_foreign: object.is_foreign,
+                has_own_label: object.has_own_label,
+                is_personal: object.is_personal,
+                imposed: object.imposed.as_ref().and_then(restriction),
+            };
+
+            // References to unknown ids are left out.
+            let links = object.links.iter().filter_map(|link| Some((find_vertex(&link.target)?, link)));
+            graph.add(versions.node(position), versions.of_id(position), node, links);
+        }
+        Ok(graph)
+    }
+
+    /// Applies imposed markings. Skips unlabelled definitions, and uses only the identifier role of a default marking.
+    fn impose(&mut self) {
+        for facts in self.objects.iter_mut().filter(|facts| !facts.is_unlabelled_definition()) {
+            facts.marking = match &facts.imposed {
+                Some(imposed) if !imposed.tlp_is_default => strictest(&facts.marking, imposed),
+                Some(imposed) => match imposed.identifier_role {
+                    Some(role) => with_role(&facts.marking, role),
+                    None => continue,
+                },
+                None => continue,
+            };
+        }
+    }
+
+    /// A skipped object cannot get the publisher's label, so its missing label must not restrict objects that refer to it.
+    fn release_skipped(&mut self, outside: &OutsideObjects<'_>) {
+        for (facts, object) in self.objects.iter_mut().skip(self.own).zip(&outside.objects) {
+            if object.is_skipped && facts.marking.tlp_is_default && restriction(&facts.marking).is_none() {
+                facts.marking = unrestricted();
+            }
+        }
+    }
+
+    fn find_creators(&mut self) {
+        let property = [Step::Key("created_by_ref".to_owned())];
+        for facts in self.objects.iter().take(self.own) {
+            if let Some(creator) = &facts.creator {
+                let marking = facts.strictest_marking_at(&property);
+                self.creators.entry(creator.clone()).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
+            }
+        }
+    }
+
+    /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
+    fn mark_definitions(&mut self, mentions: &ObjectMentions<'_>) {
+        let content = self.own().iter().filter(|facts| !facts.is_unlabelled_definition());
+        let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
+        let all = |combine: fn(&Marking, &Marking) -> Marking| {
+            markings.iter().cloned().reduce(|all, marking| combine(&all, &marking)).unwrap_or_else(Marking::unlabelled)
+        };
+        self.widest = all(widest);
+        self.strictest = all(strictest);
+
+        let mut used = HashMap::<&str, Marking>::new();
+        for (id, user, limits) in &mentions.used {
+            let Some(user) = self.objects.get(*user) else { continue };
+            let marking = limits.as_ref().map_or_else(|| user.marking.clone(), |it| strictest(&user.marking, it));
+            used.entry(id).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
+        }
+
+        for facts in self.objects.iter_mut().filter(|facts| facts.is_unlabelled_definition()) {
+            let unused = if is_well_known(&facts.id) { &self.widest } else { &self.strictest };
+            let own = Some(&facts.marking).filter(|own| !own.tlp_is_default && colour_of(&facts.id).is_none());
+            facts.marking = used.get(&*facts.id).or(own).unwrap_or(unused).clone();
+        }
+    }
+
+    fn assign_roles(&mut self, mentions: &ObjectMentions<'_>) {
+        let creators: HashSet<_> = self.objects.iter().filter_map(|facts| facts.creator.clone()).collect();
+        for facts in &mut self.objects {
+            let is_explained = mentions.senders.contains(&facts.id) || creators.contains(&facts.id);
+            let is_anonymous = match &facts.placeholder {
+                Some(Placeholder::Generic) => true,
+                Some(Placeholder::Campaign(name)) => mentions.campaigns.contains(name.as_str()),
+                None => false,
+            };
+
+            if facts.is_identifying && !is_anonymous && mentions.targets.contains(&facts.id) {
+                facts.marking = with_role(&facts.marking, IdentifierRole::Victim);
+            } else if facts.is_personal && !is_explained {
+                facts.marking = with_role(&facts.marking, IdentifierRole::Unknown);
+            }
+        }
+    }
+}
+
+/// Maximum number of stored versions compared for each reference.
+const VERSIONS_COMPARED: usize = 8;

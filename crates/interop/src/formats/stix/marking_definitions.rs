@@ -1,0 +1,241 @@
+//! Reads marking definitions: TLP, PAP, statements, IEP 2.0, ACS, and the forms in which OpenCTI writes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::object::marking::{HeldReason, Tlp};
+
+use super::definition::TLP_2_EXTENSION;
+use super::validate::text;
+use super::values::properties;
+use super::{acs, well_known};
+use crate::formats::format::Warning;
+use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::iep;
+use crate::values::json::Value;
+use crate::values::labelling::{Label, LabelCollector, StatedHandling, printable};
+
+const IEP_2_EXTENSION: &str = "extension-definition--762e2e97-ee51-43e5-a9ea-165fbb862c4a";
+const PAP_EXTENSION: &str = "extension-definition--f8d78575-edfd-406e-8e84-6162a8450f5b";
+/// What OpenCTI's streams add to every object: its own ids, times and sort order.
+const OPENCTI_EXTENSION: &str = "extension-definition--ea279b3e-5c71-4632-ac08-831c66a786ba";
+/// Where OpenCTI's connectors put a label for which STIX 2.1 has no definition; the definition itself then says `custom`.
+const OPENCTI_LABEL: &str = "x_opencti_definition";
+const OPENCTI_PLACEHOLDER: &str = "custom";
+
+/// The parsed marking definitions of a set of objects, by id.
+#[derive(Default)]
+pub(super) struct MarkingDefinitions {
+    known: BTreeMap<String, StatedHandling>,
+    /// The TLP that reviewers assigned to missing or unreadable definitions.
+    answers: BTreeMap<String, Tlp>,
+    ignores_missing: bool,
+    /// Referenced definitions that are missing or unreadable, and not yet reviewed.
+    unreadable: BTreeSet<String>,
+}
+
+impl MarkingDefinitions {
+    pub(super) fn new(answers: BTreeMap<String, Tlp>, ignores_missing: bool) -> Self {
+        Self { answers, ignores_missing, ..Self::default() }
+    }
+
+    /// Reads an object if it is a marking definition. All of them must be added before the first is resolved.
+    pub(super) fn add(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
+        if text(object, "type").as_deref() != Some("marking-definition") {
+            return;
+        }
+        let Some(id) = text(object, "id") else { return };
+
+        let mut own_warnings = Vec::new();
+        let mut stated = read(object, &id, &mut own_warnings);
+        if let Some(answer) = self.answers.get(&*id)
+            && is_unreadable(&stated)
+        {
+            // A reviewer has said what the definition means.
+            stated.held = None;
+            stated.tlp = stated.tlp.max(Some(*answer));
+        } else {
+            warnings.append(&mut own_warnings);
+        }
+
+        // If an id is defined twice, both definitions apply.
+        let known = self.known.entry(id.into_owned()).or_default();
+        *known = known.and(&stated);
+    }
+
+    /// Resolves a marking reference. A missing definition could mean anything, so it holds the object for review.
+    pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+        let stated = match self.known.get(id) {
+            Some(stated) => stated.clone(),
+            None => {
+                let stated = self.resolve_missing(id, warnings);
+                self.known.insert(id.to_owned(), stated.clone());
+                stated
+            }
+        };
+
+        if is_unreadable(&stated) {
+            self.unreadable.insert(id.to_owned());
+        }
+        stated
+    }
+
+    /// The meaning of a definition that was not added.
+    fn resolve_missing(&self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+        if let Some(stated) = well_known::meaning(id) {
+            return stated;
+        }
+        if let Some(tlp) = self.answers.get(id) {
+            return StatedHandling { tlp: Some(*tlp), ..StatedHandling::default() };
+        }
+        if self.ignores_missing {
+            return StatedHandling::default();
+        }
+
+        warnings.push(Warning::MissingDefinition { id: printable(id) });
+        StatedHandling::held()
+    }
+
+    /// The ids of the definitions that have held an object for review since the last call.
+    pub(super) fn take_unreadable(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.unreadable)
+    }
+}
+
+/// Whether a review can resolve the hold. Classified content can never be released.
+fn is_unreadable(stated: &StatedHandling) -> bool {
+    stated.held.is_some_and(|reason| reason != HeldReason::Classified) && stated.classifications.is_empty()
+}
+
+/// Combines a definition's content with the meaning of its well-known id, so that TLP:RED cannot be redefined as white.
+fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let place = format!("marking definition {}", printable(id));
+    let mut labels = LabelCollector::new(&place, warnings);
+
+    let meaning = well_known::meaning(id);
+    // Skip the built-in terms of use, because the definition has the exact wording.
+    if let Some(stated) = &meaning {
+        labels.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
+    }
+
+    // The name can be a label itself, or a phrase such as "do not share".
+    let name = text(definition, "name").unwrap_or_default();
+    let name_label = Label::of_text(&name);
+    if matches!(name_label, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
+        labels.label(name_label, &name);
+    } else if definition.get("definition").is_some() && asks(signs::in_text(&name)) {
+        labels.label(Label::Held(HeldReason::UnknownLabel), &name);
+    }
+
+    // OpenCTI puts labels that STIX cannot define into a property of its own.
+    match definition.get(OPENCTI_LABEL).map(Value::text) {
+        Some(Some(label)) => labels.text(&label),
+        Some(None) => labels.malformed(OPENCTI_LABEL),
+        None => {}
+    }
+
+    let is_content_understood = match text(definition, "definition_type") {
+        Some(kind) => read_content(definition, &kind, &name, &mut labels),
+        None => false,
+    };
+
+    let mut has_extensions = false;
+    let mut are_extensions_understood = true;
+    for (key, extension) in properties(definition.get("extensions")) {
+        if key != OPENCTI_EXTENSION {
+            has_extensions = true;
+            are_extensions_understood &= read_extension(key, extension, &mut labels);
+        }
+    }
+
+    // An unknown definition could mean anything, so it holds its objects for review.
+    let is_understood =
+        if has_extensions { are_extensions_understood } else { is_content_understood || meaning.is_some() };
+    if !is_understood {
+        labels.add(&StatedHandling::held());
+        labels.warn(Warning::UnknownDefinition { id: printable(id) });
+    }
+    labels.finish()
+}
+
+/// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.
+fn read_content(definition: &Value<'_>, kind: &str, name: &str, labels: &mut LabelCollector<'_>) -> bool {
+    let content = match definition.get("definition") {
+        Some(content) => {
+            let member = content.fields().find(|(key, _)| key.eq_ignore_ascii_case(kind));
+            member.map_or(content, |(_, value)| value).text()
+        }
+        None => (!name.is_empty()).then(|| name.into()),
+    };
+
+    match (kind.to_ascii_lowercase().as_str(), content) {
+        ("tlp", Some(colour)) => labels.label(Label::of_colour(without_scheme(&colour, "tlp:")), &colour),
+        ("pap", Some(colour)) => read_pap(&colour, labels),
+        ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
+        ("statement", Some(text)) => read_statement(&text, labels),
+        _ => return false,
+    }
+    true
+}
+
+/// Reads a statement as a label, or as terms of use that may contain restriction hints.
+fn read_statement(text: &str, labels: &mut LabelCollector<'_>) {
+    /// Minimum words for a statement to count as a sentence rather than a mistyped label.
+    const SENTENCE_WORDS_MIN: usize = 4;
+
+    let signs = signs::in_text(text);
+    let is_sentence = text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some();
+    let is_prose = match Label::of_tag(text) {
+        Label::Other => !text.starts_with("cresset:"),
+        Label::Held(_) => is_sentence && signs.tlp.is_some(),
+        _ => false,
+    };
+    if !is_prose {
+        return labels.text(text);
+    }
+
+    let is_unclear = asks(signs);
+    let floor = if is_unclear { None } else { signs.suspected };
+    let mut handling = StatedHandling { floor, ..StatedHandling::default() };
+    handling.add_term(text);
+    labels.add(&handling);
+
+    // Terms of use can also state a restriction in words, or hint at one that a person has to judge.
+    for label in signs.restrictions() {
+        labels.label(label, text);
+    }
+    if is_unclear {
+        labels.label(Label::Held(HeldReason::UnknownLabel), text);
+    }
+}
+
+/// Whether a phrase such as "do not share" needs review. The marked objects' labels are unknown here, so assume TLP:GREEN.
+fn asks(signs: RestrictionSigns) -> bool {
+    signs.holds(Some(Tlp::Green))
+}
+
+/// Reads a marking extension, and returns whether it was understood.
+fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<'_>) -> bool {
+    match key {
+        TLP_2_EXTENSION => text(extension, "tlp_2_0")
+            .map(|colour_name| labels.label(Label::of_colour(&colour_name), &colour_name))
+            .is_some(),
+        PAP_EXTENSION => text(extension, "pap").map(|colour| read_pap(&colour, labels)).is_some(),
+        IEP_2_EXTENSION => {
+            iep::read_policy(extension, labels);
+            true
+        }
+        acs::EXTENSION => acs::is_public(extension),
+        _ => false,
+    }
+}
+
+fn read_pap(colour: &str, labels: &mut LabelCollector<'_>) {
+    labels.label(Label::of_tag(&format!("PAP:{}", without_scheme(colour, "pap:"))), colour);
+}
+
+fn without_scheme<'t>(label: &'t str, scheme: &str) -> &'t str {
+    match label.split_at_checked(scheme.len()) {
+        Some((start, colour)) if start.eq_ignore_ascii_case(scheme) => colour,
+        _ => label,
+    }
+}

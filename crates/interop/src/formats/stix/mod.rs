@@ -1,0 +1,143 @@
+//! STIX 2.1 and 2.0: the format, the labels of objects and of their properties, and MISP events as bundles.
+//!
+//! An object's markings come from `object_marking_refs` and the TLP tags in `labels`. A granular marking can only tighten them, for
+//! one property and its contents. A bundle is only a transport container and has no marking.
+
+mod acs;
+mod anonymous;
+mod custom;
+mod definition;
+mod document;
+mod event;
+mod format;
+pub mod graph;
+mod inheritance;
+mod intake;
+mod lattice;
+mod links;
+mod marking_analysis;
+mod marking_definitions;
+mod object_analysis;
+mod object_markings;
+mod pap;
+mod pattern;
+mod rebuild;
+mod references;
+mod schema;
+mod selector;
+mod skipped;
+mod stored;
+mod units;
+mod validate;
+mod values;
+mod versions;
+mod well_known;
+
+use crate::formats::format::ParseError;
+pub(crate) use crate::formats::stix::definition::definition_of;
+pub use crate::formats::stix::definition::{SAYABLE, StixLabels, write_labels};
+use crate::formats::stix::document::not_stix;
+pub use crate::formats::stix::event::{
+    BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
+    convert_event, convert_objects,
+};
+pub use crate::formats::stix::format::{STIX_MEDIA_TYPE, StixFormat};
+pub use crate::formats::stix::intake::normalise_validated;
+use crate::formats::stix::marking_definitions::MarkingDefinitions;
+use crate::formats::stix::object_markings::ObjectMarkings;
+pub use crate::formats::stix::pattern::PatternLimit;
+pub(crate) use crate::formats::stix::rebuild::{DefaultTlpMode, each_object};
+pub use crate::formats::stix::stored::{StoredDependencies, StoredObject, answers_in};
+pub(crate) use crate::formats::stix::validate::is_observable;
+pub use crate::formats::stix::validate::{InvalidStixObject, validate};
+pub(crate) use crate::formats::stix::well_known::colour_of;
+pub use crate::formats::stix::well_known::{TlpVersion, is_well_known};
+use crate::values::json::{self, Kind, Value};
+use crate::values::labelling::{MarkedDocument, MarkedElement, printable};
+
+pub use self::{
+    ConvertedResults as Converted, InvalidStixObject as Invalid, SharedStixObjects as Shared,
+    StoredDependencies as Stored,
+}; // former names
+
+/// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
+///
+/// # Errors
+/// The input is not strict JSON, or not STIX.
+pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
+    read_document(&json::parse(native)?)
+}
+
+pub(crate) fn is_stix(document: &Value<'_>) -> bool {
+    let first = document.as_slice().and_then(<[_]>::first).unwrap_or(document);
+    let text = |key: &str| first.text_at(key).unwrap_or_default();
+    text("type") == "bundle" || text("id").contains("--") || text("type").is_empty() && envelope(first).is_some()
+}
+
+/// Reads the marking that each object of a document states, and that of each property with a granular marking.
+pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
+    let objects = objects_of(document)?;
+    let mut warnings = Vec::new();
+
+    // Read all definitions first, because an object may refer to one that comes after it.
+    let mut definitions = MarkingDefinitions::default();
+    for object in objects {
+        definitions.add(object, &mut warnings);
+    }
+
+    // A single object's marking is that of its document. A bundle has none of its own.
+    let is_single_object = matches!(objects, [object] if std::ptr::eq(object, document));
+    let mut result = MarkedDocument {
+        format: "STIX",
+        name: if is_single_object { object_name(document) } else { format!("bundle of {}", objects.len()) },
+        marking: None,
+        elements: Vec::new(),
+        warnings: Vec::new(),
+    };
+
+    for object in objects {
+        let name = object_name(object);
+        let markings = ObjectMarkings::of(object, &name, &mut definitions, &mut warnings);
+        let whole = markings.at(&[])?;
+        if is_single_object {
+            result.marking = Some(whole);
+        } else {
+            result.elements.push(MarkedElement { name: name.clone(), marking: whole });
+        }
+
+        for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
+            let name = format!("{name} {}", printable(&selector::text(selector)));
+            result.elements.push(MarkedElement { name, marking: markings.at(selector)? });
+        }
+    }
+
+    result.warnings = warnings;
+    Ok(result)
+}
+
+fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {
+    let objects: &[Value<'a>] = match &document.kind {
+        Kind::Array(members) => members,
+        Kind::Object(_) => match document.text_at("type").as_deref() {
+            // `objects` is optional in a bundle.
+            Some("bundle") => return Ok(envelope(document).unwrap_or_default()),
+            Some(_) => std::slice::from_ref(document),
+            None => envelope(document).ok_or(not_stix("an object without `type`"))?,
+        },
+        // `parse` never produces `Kind::Long`.
+        Kind::Scalar | Kind::Long(_) => return Err(not_stix("it is a single value")),
+    };
+    let has_types = objects.iter().all(|object| object.get("type").is_some());
+    has_types.then_some(objects).ok_or(not_stix("an object without `type`"))
+}
+
+fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
+    document.get("objects")?.as_slice()
+}
+
+fn object_name(object: &Value<'_>) -> String {
+    printable(&object.text_at("id").or_else(|| object.text_at("type")).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests;

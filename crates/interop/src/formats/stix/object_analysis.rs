@@ -1,0 +1,382 @@
+//! Reads what each object of a document states by itself: its labels, its references, and whom it may identify.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashSet};
+use std::rc::Rc;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
+use jiff::Timestamp;
+
+use super::anonymous::{Placeholder, placeholder};
+use super::document::{StixDocument, not_stix, strings};
+use super::lattice::{strictest, unrestricted, with};
+use super::links::{self, StixReference};
+use super::marking_definitions::MarkingDefinitions;
+use super::object_markings::{ObjectMarkings, restricting};
+use super::selector::{Selector, Step};
+use super::stored::OutsideObjects;
+use super::validate::{is_essential, is_observable, split_id, text, time};
+use super::values::properties;
+use crate::formats::format::{ParseError, Warning};
+use crate::formats::signs;
+use crate::values::json::{self, Value};
+use crate::values::labelling::{StatedHandling, printable, without_case_and_spaces};
+
+/// Maximum number of warnings per document, since every object can raise the same one.
+pub(super) const WARNINGS_MAX: usize = 20;
+/// Maximum number of properties with a granular marking per document. Each becomes a unit.
+const MARKED_PROPERTIES_MAX: usize = 1 << 18;
+/// Maximum number of distinct markings, including intermediate ones before inheritance.
+const MARKINGS_MAX: usize = 2 * OBJECT_MARKINGS_MAX;
+
+/// The labels, references and computed marking of one object.
+pub(super) struct ObjectAnalysis<'a> {
+    pub(super) id: Cow<'a, str>,
+    type_name: Cow<'a, str>,
+    pub(super) uuid: ObjectUuid,
+    /// The marking of the object as a whole.
+    pub(super) marking: Marking,
+    /// What granular markings add for single properties.
+    pub(super) parts: BTreeMap<Selector, Marking>,
+    /// Whether it states a TLP, or a label that cannot be read.
+    pub(super) is_labelled: bool,
+    /// Whether the label is the producer's rather than the publisher's. If so, other objects cannot change it.
+    pub(super) has_own_label: bool,
+    /// The least restrictive label allowed by its text and by the objects that refer to it.
+    pub(super) floor: Option<Tlp>,
+    /// Whether it has another owner, and so can only restrict.
+    pub(super) is_foreign: bool,
+    pub(super) modified: Option<Timestamp>,
+    pub(super) stated: Rc<StatedHandling>,
+    /// A minimum marking imposed from outside the object.
+    pub(super) imposed: Option<Marking>,
+    /// The restriction that it has, or will have through the objects that it depends on.
+    pub(super) restriction: Option<Tlp>,
+    pub(super) links: Vec<StixReference<'a>>,
+    pub(super) creator: Option<Cow<'a, str>>,
+    /// Whether it may describe a person, and no label states the identifier role.
+    pub(super) is_personal: bool,
+    /// Whether it would identify a victim if it were targeted.
+    pub(super) is_identifying: bool,
+    pub(super) placeholder: Option<Placeholder>,
+}
+
+impl ObjectAnalysis<'_> {
+    pub(super) fn type_name(&self) -> &str {
+        &self.type_name
+    }
+
+    pub(super) fn is_definition(&self) -> bool {
+        matches!(self.type_name(), "marking-definition" | "extension-definition")
+    }
+
+    /// The strictest marking of the value at `path`, its ancestors and its descendants.
+    pub(super) fn strictest_marking_at(&self, path: &[Step]) -> Marking {
+        let parts = self.parts.iter().filter(|(part, _)| part.starts_with(path) || path.starts_with(part));
+        parts.fold(self.marking.clone(), |all, (_, marking)| strictest(&all, marking))
+    }
+
+    /// The granular marking that selects exactly the value at `path`.
+    pub(super) fn granular_marking_at(&self, path: &[json::Step<'_>]) -> Option<&Marking> {
+        if self.parts.is_empty() {
+            return None;
+        }
+        let selector: Selector = path.iter().copied().map(Step::from).collect();
+        self.parts.get(&selector)
+    }
+
+    /// Whether it is an unlabelled definition, which is shared wherever the objects that use it are.
+    pub(super) fn is_unlabelled_definition(&self) -> bool {
+        self.is_definition() && !self.is_labelled
+    }
+}
+
+/// Facts collected from the references between objects.
+#[derive(Default)]
+pub(super) struct ObjectMentions<'a> {
+    /// Each use of a definition: its id, the using object's position, and the limits of the properties that it marks.
+    pub(super) used: Vec<(Cow<'a, str>, usize, Option<Marking>)>,
+    pub(super) targets: HashSet<Cow<'a, str>>,
+    pub(super) senders: HashSet<Cow<'a, str>>,
+    /// The names of campaigns.
+    pub(super) campaigns: HashSet<Cow<'a, str>>,
+}
+
+/// What is known about an object apart from its own text.
+struct ObjectContext<'c> {
+    /// The labels of the bundle that it is in.
+    bundle_labels: &'c StatedHandling,
+    has_publisher_label: bool,
+    is_foreign: bool,
+    /// A minimum marking imposed from outside the object.
+    imposed: Option<&'c Marking>,
+}
+
+pub(super) struct ObjectAnalyser<'a> {
+    pub(super) definitions: MarkingDefinitions,
+    pub(super) markings: StatedMarkingCache,
+    pub(super) mentions: ObjectMentions<'a>,
+    pub(super) objects: Vec<ObjectAnalysis<'a>>,
+    marked_properties: usize,
+    pub(super) warnings: Vec<Warning>,
+}
+
+/// Interns markings, because most objects have one of only a few.
+#[derive(Default)]
+pub(super) struct StatedMarkingCache(BTreeMap<Rc<StatedHandling>, Marking>);
+
+impl StatedMarkingCache {
+    pub(super) fn intern(&mut self, stated: &StatedHandling) -> Result<(Rc<StatedHandling>, Marking), ParseError> {
+        if let Some((known, marking)) = self.0.get_key_value(stated) {
+            return Ok((known.clone(), marking.clone()));
+        }
+        if self.0.len() == MARKINGS_MAX {
+            return Err(ParseError::TooMany { what: "different markings", max: MARKINGS_MAX });
+        }
+
+        let marking = stated.marking()?;
+        let stated = Rc::new(stated.clone());
+        self.0.insert(stated.clone(), marking.clone());
+        Ok((stated, marking))
+    }
+}
+
+impl<'a> ObjectAnalyser<'a> {
+    /// Starts by reading all marking definitions, because an object may refer to one that comes after it.
+    pub(super) fn new(document: &StixDocument<'_, 'a>, outside: &OutsideObjects<'a>) -> Self {
+        let mut definitions = MarkingDefinitions::new(outside.answers.clone(), outside.ignores_missing);
+        let mut warnings = Vec::new();
+        let outside_values = outside.objects.iter().map(|object| Cow::Borrowed(&object.value));
+        for object in document.objects().chain(outside_values) {
+            definitions.add(&object, &mut warnings);
+            warnings.truncate(WARNINGS_MAX);
+        }
+
+        Self {
+            definitions,
+            markings: StatedMarkingCache::default(),
+            mentions: ObjectMentions::default(),
+            objects: Vec::new(),
+            marked_properties: 0,
+            warnings,
+        }
+    }
+
+    /// Merges all markings on the bundle itself. STIX defines none, but some producers add them.
+    pub(super) fn read_bundle_labels(&mut self, document: &StixDocument<'_, 'a>) -> StatedHandling {
+        let Some(bundle) = document.bundle() else { return StatedHandling::default() };
+
+        let markings = ObjectMarkings::of(bundle, "bundle", &mut self.definitions, &mut self.warnings);
+        markings.parts.values().chain([&markings.whole]).fold(StatedHandling::default(), |all, stated| stated.and(&all))
+    }
+
+    /// Analyses the document's objects, each of which must have a valid id. `imposed` is in document order.
+    pub(super) fn add_document_objects(
+        &mut self,
+        document: &StixDocument<'_, 'a>,
+        bundle_labels: &StatedHandling,
+        imposed: &[Marking],
+    ) -> Result<(), ParseError> {
+        let labelled_by_publisher: HashSet<Cow<'a, str>> = document.labelled().collect();
+        for (position, object) in document.objects().enumerate() {
+            let id = text(&object, "id").ok_or(not_stix("an object has no `id`"))?;
+            split_id(&id).ok_or(not_stix("an object has an invalid `id`"))?;
+
+            let context = ObjectContext {
+                bundle_labels,
+                has_publisher_label: labelled_by_publisher.contains(&id),
+                is_foreign: false,
+                imposed: imposed.get(position),
+            };
+            self.add_object(&object, &context)?;
+        }
+        Ok(())
+    }
+
+    /// Analyses stored and skipped objects. Only the skipped ones were in the bundle, and get its labels.
+    pub(super) fn add_outside_objects(
+        &mut self,
+        outside: &OutsideObjects<'a>,
+        bundle_labels: &StatedHandling,
+    ) -> Result<(), ParseError> {
+        let no_labels = StatedHandling::default();
+        for object in &outside.objects {
+            let context = ObjectContext {
+                bundle_labels: if object.is_skipped { bundle_labels } else { &no_labels },
+                has_publisher_label: object.has_publisher_label,
+                is_foreign: object.is_foreign,
+                imposed: object.floor,
+            };
+            self.add_object(&object.value, &context)?;
+        }
+        Ok(())
+    }
+
+    /// Records an object's labels and references, and the marking that it has before any inheritance.
+    fn add_object(&mut self, object: &Value<'a>, context: &ObjectContext<'_>) -> Result<(), ParseError> {
+        let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
+        let id = text(object, "id").unwrap_or_default();
+        let type_name = text(object, "type").unwrap_or_default();
+        let explicit = ObjectMarkings::of(object, &printable(&id), &mut self.definitions, &mut self.warnings);
+        self.warnings.truncate(WARNINGS_MAX);
+
+        // Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
+        let mut whole = explicit.whole.and(bundle_labels);
+        let is_labelled = whole.tlp.is_some() || whole.held.is_some();
+        if whole.tlp.is_none() {
+            whole.floor = whole.floor.max(find_tlp_in_texts(object));
+        }
+        let parts = self.apply_granular_markings(&type_name, explicit.parts, &mut whole)?;
+
+        // A stated role enters the marking only if it protects somebody.
+        let role = stated_role(object);
+        if role > Some(IdentifierRole::Attacker) {
+            whole.role = whole.role.max(role);
+        }
+        let (stated, marking) = self.markings.intern(&whole)?;
+
+        let class = text(object, "identity_class").unwrap_or_default();
+        let is_personal = matches!(&*type_name, "email-addr" | "user-account") || class == "individual";
+        let ignores_creator = is_foreign || type_name.ends_with("-definition");
+        let facts = ObjectAnalysis {
+            uuid: split_id(&id).map_or(ObjectUuid([0; 16]), |(_, uuid)| uuid),
+            marking,
+            is_labelled,
+            has_own_label: is_labelled && !has_publisher_label,
+            floor: None,
+            is_foreign,
+            modified: time(object, "modified"),
+            stated,
+            imposed: imposed.cloned(),
+            restriction: None,
+            links: links::of(object, &type_name, &parts),
+            parts,
+            creator: if ignores_creator { None } else { text(object, "created_by_ref") },
+            is_personal: is_personal && role.is_none(),
+            is_identifying: can_identify_victim(&type_name, &class),
+            placeholder: if type_name == "identity" { placeholder(object) } else { None },
+            id,
+            type_name,
+        };
+
+        self.mentions.add(object, &facts, self.objects.len());
+        self.objects.push(facts);
+        Ok(())
+    }
+
+    /// Returns the markings of the properties that can be withheld by themselves. Any other granular marking is merged into `whole`.
+    fn apply_granular_markings(
+        &mut self,
+        type_name: &str,
+        granular: BTreeMap<Selector, StatedHandling>,
+        whole: &mut StatedHandling,
+    ) -> Result<BTreeMap<Selector, Marking>, ParseError> {
+        let mut parts = BTreeMap::new();
+        for (selector, part) in granular {
+            if is_removable(type_name, &selector) {
+                // It only adds to the object's marking, so the strict defaults for unlabelled objects must not apply.
+                let limits =
+                    StatedHandling { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
+                let (_, marking) = self.markings.intern(&limits)?;
+                parts.insert(selector, marking);
+            } else if selector.is_empty() {
+                *whole = whole.and(&part);
+            } else {
+                // The marking of an essential property restricts the object, but does not count as its label.
+                *whole = whole.and(&restricting(&part));
+            }
+        }
+
+        self.marked_properties += parts.len();
+        if self.marked_properties > MARKED_PROPERTIES_MAX {
+            return Err(ParseError::TooMany { what: "properties with a granular marking", max: MARKED_PROPERTIES_MAX });
+        }
+        Ok(parts)
+    }
+}
+
+/// Whether an object would identify a victim if it were targeted. A sector or a country identifies nobody.
+fn can_identify_victim(type_name: &str, identity_class: &str) -> bool {
+    matches!(identity_class, "individual" | "organization" | "system")
+        || type_name == "infrastructure"
+        || (is_observable(type_name) && type_name != "software")
+}
+
+/// Whether an object can be shared without the selected part. Names and content get placeholders, and lists can shrink.
+fn is_removable(type_name: &str, selector: &[Step]) -> bool {
+    match selector {
+        [Step::Key(key)] if key == "name" || key == "content" => true,
+        [Step::Key(key), _] if key == "object_refs" => true,
+        [Step::Key(key), ..] => !is_essential(type_name, key),
+        _ => false,
+    }
+}
+
+impl<'a> ObjectMentions<'a> {
+    /// Records the victims, definitions, campaigns and senders that the object at `position` mentions.
+    fn add(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, position: usize) {
+        if facts.type_name() == "relationship"
+            && let Some(relation) = text(object, "relationship_type")
+            && VICTIM_RELATIONS.contains(&&*relation)
+        {
+            self.targets.extend(text(object, "target_ref"));
+        }
+
+        // A definition's own marking references count as uses only if it has its own label.
+        if !facts.is_unlabelled_definition() {
+            let extension_ids = properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
+            for id in strings(object, "object_marking_refs").into_iter().chain(extension_ids) {
+                self.used.push((id, position, None));
+            }
+        }
+        if let Some(entries) = object.get("granular_markings") {
+            for entry in entries.members() {
+                if let Some(id) = text(&entry, "marking_ref") {
+                    self.used.push((id, position, Some(selected_limits(&facts.parts, &entry))));
+                }
+            }
+        }
+
+        // Campaign names and senders exempt objects from protection, so another owner's objects do not count.
+        if facts.type_name() == "campaign" && !facts.is_foreign {
+            self.campaigns.extend(text(object, "name"));
+        }
+        if facts.type_name() == "email-message" && !facts.is_foreign {
+            self.senders.extend(text(object, "from_ref"));
+            self.senders.extend(text(object, "sender_ref"));
+        }
+    }
+}
+
+const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
+
+/// The combined limits of everything that a granular marking selects. They also apply to the entry, which names those parts.
+pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
+    let selectors = Vec::from_iter(strings(entry, "selectors").iter().filter_map(|text| super::selector::parse(text)));
+    let paths =
+        selectors.iter().flat_map(|selector| (1..=selector.len()).filter_map(move |depth| selector.get(..depth)));
+    let limits = paths.filter_map(|path| parts.get(path)).cloned();
+    limits.reduce(|all, limits| strictest(&all, &limits)).unwrap_or_else(unrestricted)
+}
+
+pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
+    with(marking, HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) })
+}
+
+pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {
+    let labels = strings(object, "labels");
+    labels.iter().filter_map(|label| IdentifierRole::of_tag(&without_case_and_spaces(label))).max()
+}
+
+/// The strictest TLP clearly stated in an object's text, which the publisher's label must not undercut. Other signs are read later.
+fn find_tlp_in_texts(object: &Value<'_>) -> Option<Tlp> {
+    if text(object, "type").is_some_and(|name| name.ends_with("-definition")) {
+        return None;
+    }
+
+    let keys = ["name", "description", "abstract", "content"].into_iter();
+    let has_tlp = |text: &Cow<'_, str>| text.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"tlp"));
+    keys.filter_map(|key| signs::in_text(&text(object, key).filter(has_tlp)?).tlp).max()
+}

@@ -1,0 +1,248 @@
+//! Rebuilds the objects of a view so that each is valid STIX, even after redaction.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cresset_protocol::object::cti::{PathStep, UnitKind};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
+use cresset_protocol::object::view::VerifiedView;
+
+use super::definition::id_of_colour;
+use super::document::{DocumentShape, OBJECTS, ObjectEditor, strings};
+use super::lattice::with;
+use super::pap::RedPapLabeller;
+use super::selector::{self, Step};
+use super::units::{CREATOR, REFERENCE};
+use super::validate::{InvalidStixObject, is_essential, is_observable, text, validate};
+use super::well_known::colour_of;
+use crate::formats::format::{Loss, RebuildError};
+use crate::formats::signs::FIELD;
+use crate::values::json::{self, DocumentBuilder, Value, is_derived, keys, quoted};
+use crate::values::labelling::narrowest_tlp;
+
+const WITHHELD: &str = "(withheld)";
+
+/// Whether the default TLP is written into objects that state none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DefaultTlpMode {
+    /// For the hub's own staff, who get the document as it was published.
+    Implied,
+    /// For other systems, which do not know the hub's default.
+    Written,
+}
+
+/// Visits each valid object with the strictest marking of its disclosed parts. Returns losses for the invalid ones.
+pub(crate) fn each_object(
+    view: &VerifiedView,
+    defaults: DefaultTlpMode,
+    mut visit: impl FnMut(&Value<'_>, Marking),
+) -> Result<Vec<Loss>, RebuildError> {
+    let object_markings = own_markings(view);
+    let mut labeller = match defaults {
+        DefaultTlpMode::Written => RedPapLabeller::of(view)?,
+        DefaultTlpMode::Implied => None,
+    };
+
+    let mut invalid_counts = BTreeMap::<String, usize>::new();
+    json::each_member(view.units(), &[OBJECTS], |member| {
+        let mut object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+        let marking = object_markings.get(&member.step).unwrap_or(&member.marking);
+
+        // Redaction may have removed required properties, and the marking may be stricter than the object says.
+        let repaired = repair(&object, marking, view.is_full(), defaults);
+        if let Some(text) = &repaired {
+            object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
+        }
+
+        let labelled = match &mut labeller {
+            Some(labeller) => labeller.label(&object, marking, &granular_definitions(&object)),
+            None => None,
+        };
+        if let Some(text) = &labelled {
+            object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
+        }
+
+        match (validate(&object), text(&object, "type")) {
+            // Earlier releases accepted patterns of any size, so pass them through unparsed.
+            (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
+            (Err(_), Some(type_name)) => {
+                *invalid_counts.entry(crate::values::labelling::printable(&type_name)).or_default() += 1
+            }
+            // Report no loss for a withheld creator, since that would reveal its existence.
+            (Err(_), None) => {}
+        }
+        Ok(())
+    })?;
+
+    // If any object was labelled PAP:RED above, the definition of that label must go with it.
+    if let Some((definition, marking)) = labeller.and_then(RedPapLabeller::into_definition) {
+        visit(&json::parse(definition.as_bytes()).map_err(RebuildError::Value)?, marking);
+    }
+
+    let loss = |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
+    Ok(invalid_counts.into_iter().map(loss).collect())
+}
+
+/// Rebuilds the document of a view. A complete copy is identical to what was published.
+pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    let mut objects = String::new();
+    let mut count = 0;
+    let mut push = |object: &str| {
+        objects.extend([if count == 0 { "" } else { "," }, object]);
+        count += 1;
+    };
+
+    // Only a redacted copy needs its objects repaired and validated.
+    if view.is_full() {
+        json::each_member(view.units(), &[OBJECTS], |member| {
+            push(&member.json);
+            Ok(())
+        })?;
+    } else {
+        each_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
+    }
+
+    // Keep the shape in which the document was published, if the remaining objects allow it.
+    let container = view.units().of_kind(UnitKind::Container).next();
+    let has_shape = |shape: DocumentShape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
+    if count == 1 && has_shape(DocumentShape::Object) {
+        return Ok(objects.into_bytes());
+    }
+    if count > 0 && has_shape(DocumentShape::List) {
+        return Ok(format!("[{objects}]").into_bytes());
+    }
+
+    let empty_bundle_json = header(view)?;
+    let empty_bundle = json::parse(&empty_bundle_json).map_err(RebuildError::Value)?;
+    let mut bundle = ObjectEditor::of(&empty_bundle);
+    // STIX has no empty lists.
+    if count > 0 {
+        bundle.set(OBJECTS, format!("[{objects}]"));
+    }
+    Ok(bundle.finish().into_bytes())
+}
+
+/// The bundle without its objects.
+fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    let mut header = DocumentBuilder::default();
+    for unit in view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other)) {
+        let mut own = unit.attributes.iter().filter(|field| !matches!(keys(field).next(), Some(OBJECTS | CREATOR)));
+        own.try_for_each(|field| header.insert(&field.path, &field.value))?;
+    }
+    for (key, value) in [("type", "bundle".to_owned()), ("id", format!("bundle--{}", view.share().uuid.hyphenated()))] {
+        let path = [PathStep::Key(key.into())];
+        if !header.contains(&path) {
+            header.insert(&path, &quoted(&value))?;
+        }
+    }
+    header.finish().ok_or(RebuildError::Conflict)
+}
+
+/// The strictest marking of each object. Ignores optional references, whose targets have their own labels, and the restriction that
+/// keeps unknown properties at this hub, so that local readers see the producer's marking.
+fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
+    let mut markings = HashMap::<PathStep, Marking>::new();
+    for unit in view.units().iter().filter(|unit| unit.type_name != REFERENCE) {
+        if let Some(step) = unit.attributes.first().filter(|field| !is_derived(field)).and_then(|it| it.path.get(1)) {
+            let known = markings.entry(step.clone()).or_insert_with(|| unit.marking.clone());
+            let at_home =
+                || with(known, HandlingRules { groups: Some(BTreeSet::new()), ..HandlingRules::new(Tlp::Clear) });
+            if unit.type_name != FIELD || !at_home().at_least_as_strict_as(&unit.marking) {
+                *known = known.merge(&unit.marking);
+            }
+        }
+    }
+    markings
+}
+
+/// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
+fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
+    let type_name = text(object, "type")?;
+
+    // Each change is a key with its new JSON, or with `None` to remove it.
+    let mut changes = Vec::new();
+    let mut granular = granular_definitions(object);
+
+    if !is_full {
+        for key in ["name", "content"] {
+            if needs_placeholder(object, &type_name, key) {
+                changes.push((key, Some(quoted(WITHHELD))));
+            }
+        }
+
+        // STIX forbids an empty report, so one whose members are all withheld refers to itself.
+        if matches!(&*type_name, "report" | "grouping") && object.get("object_refs").is_none() {
+            changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
+        }
+
+        // Selectors may point at properties that are withheld.
+        if let Some(list) = object.get("granular_markings") {
+            granular.clear();
+            let mut entries = Vec::new();
+            for (definition_id, entry) in list.members().filter_map(|entry| reselected(object, &entry)) {
+                granular.extend(definition_id);
+                entries.push(entry);
+            }
+            let new_list = if entries.is_empty() { None } else { Some(format!("[{}]", entries.join(","))) };
+            changes.push(("granular_markings", new_list));
+        }
+    }
+
+    let needs_label =
+        type_name != "marking-definition" && (defaults == DefaultTlpMode::Written || !marking.tlp_is_default);
+    if needs_label && let Some(references) = relabelled(object, &type_name, marking, &granular) {
+        changes.push(("object_marking_refs", Some(references)));
+    }
+
+    if changes.is_empty() {
+        return None;
+    }
+    let mut editor = ObjectEditor::of(object);
+    for (key, value) in changes {
+        match value {
+            Some(value) => editor.set(key, value),
+            None => editor.remove(key),
+        }
+    }
+    Some(editor.finish())
+}
+
+/// Whether an object lacks the property `key`, although STIX requires it. Malware needs a name only if it is a family.
+fn needs_placeholder(object: &Value<'_>, type_name: &str, key: &str) -> bool {
+    let is_family = type_name == "malware" && object.get("is_family").is_none_or(|flag| flag.raw == "true");
+    object.get(key).is_none() && (is_essential(type_name, key) || (key == "name" && is_family))
+}
+
+fn granular_definitions(object: &Value<'_>) -> Vec<String> {
+    let entries = object.get("granular_markings").into_iter().flat_map(Value::members);
+    entries.filter_map(|entry| text(&entry, "marking_ref").map(Into::into)).collect()
+}
+
+/// Adjusts a granular marking to a redacted object, returning its definition id and new JSON. List indices may have changed, so a
+/// selector for a list member is widened to the whole list.
+fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
+    let selectors = strings(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
+    let remaining = selectors.filter_map(|mut steps| {
+        steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());
+        (!steps.is_empty() && selector::points_into(object, &steps)).then(|| quoted(&selector::text(&steps)))
+    });
+    let remaining = Vec::from_iter(BTreeSet::from_iter(remaining));
+
+    let mut edited = ObjectEditor::of(entry);
+    edited.set("selectors", format!("[{}]", remaining.join(",")));
+    (!remaining.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
+}
+
+/// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
+fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
+    let tlp = narrowest_tlp(marking, &super::SAYABLE);
+    let mut ids = strings(object, "object_marking_refs");
+    let whole = ids.iter().filter_map(|id| colour_of(id)).max();
+    if whole.is_some() && whole.max(granular.iter().filter_map(|id| colour_of(id)).max()) >= Some(tlp) {
+        return None;
+    }
+
+    let is_2_1 = object.get("spec_version").is_some_and(|it| it.raw == "\"2.1\"") || is_observable(type_name);
+    ids.retain(|id| colour_of(id).is_none());
+    ids.push(id_of_colour(tlp, is_2_1).into());
+    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| quoted(id))).join(",")))
+}

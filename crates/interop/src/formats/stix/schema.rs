@@ -1,0 +1,166 @@
+//! The roles of STIX's properties (`protocol-spec/06-policy.md`, section 11).
+//!
+//! Custom properties and extensions have no role. Those that [`custom`](super::custom) allows are shared with their object, unless
+//! policy redacts that object.
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
+
+use super::units::{CREATOR, CREATOR_PROPERTY, OBJECT_LABEL, REFERENCE};
+use super::validate::is_observable;
+use super::values::PATTERN;
+use crate::values::fields::by_key;
+use crate::values::json::{is_derived, keys};
+
+pub(super) struct StixSchema;
+
+impl Schema for StixSchema {
+    /// The roles of a field, by where it lies: in a derived unit, in the bundle itself, or in one of its objects.
+    fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
+        let outermost = keys(field).next().unwrap_or_default();
+        let last = keys(field).next_back().unwrap_or_default();
+        if is_derived(field) {
+            return of_derived(last);
+        }
+
+        let ("objects", Some(property)) = (outermost, keys(field).nth(1)) else {
+            // The field belongs to the bundle itself.
+            return match (outermost, last) {
+                (CREATOR, "name") => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::PUBLIC,
+                (CREATOR, _) => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_ID | identifier(),
+                ("type" | "id" | "spec_version", _) => FieldRoles::STRUCTURE | identifier(),
+                _ => FieldRoles::NONE,
+            };
+        };
+
+        let roles = of_property(unit, property, field);
+        let is_creator =
+            unit.type_name == CREATOR_PROPERTY || (unit.kind, &*unit.type_name) == (UnitKind::Other, "identity");
+        roles
+            | (FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC).when(is_creator)
+            // Any identity may be the creator's.
+            | FieldRoles::ATTRIBUTION.when(property != "id" && field.value.starts_with("\"identity--"))
+    }
+
+    fn value_type(&self, unit: &Unit) -> Option<ValueType> {
+        match (unit.kind, unit.type_name.as_str()) {
+            (UnitKind::Attribute, PATTERN) => Some(ValueType::of(ValueKind::Text)),
+            (UnitKind::Attribute, type_name) => Some(MispSchema::type_named(type_name)),
+            _ => None,
+        }
+    }
+
+    fn unit_role(&self, unit: &Unit) -> UnitRole {
+        match (unit.kind, unit.type_name.as_str()) {
+            (UnitKind::Attribute, _) => UnitRole::Indicator,
+            (UnitKind::Container | UnitKind::Tag, _) => UnitRole::Derived,
+            // A creator's name appears in the objects that it creates, regardless of its identity's marking.
+            (UnitKind::Other, REFERENCE | "marking-definition" | "extension-definition" | "identity") => {
+                UnitRole::Derived
+            }
+            _ => UnitRole::Content,
+        }
+    }
+
+    fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
+        if unit.kind == UnitKind::Attribute { by_key(unit, "value") } else { None }
+    }
+
+    fn is_deleted(&self, unit: &Unit) -> bool {
+        unit.kind == UnitKind::Attribute && by_key(unit, "revoked").is_some_and(|field| field.value == "true")
+    }
+
+    fn is_for_detection(&self, unit: &Unit) -> bool {
+        let is_flagged = || by_key(unit, "to_ids").is_some_and(|field| field.value == "true");
+        unit.kind == UnitKind::Attribute && is_flagged() && !self.is_deleted(unit)
+    }
+
+    fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
+        // Dictionaries, such as environment variables and header fields.
+        if is_derived(field) { &[] } else { field.path.get(3..).unwrap_or_default() }
+    }
+}
+
+fn identifier() -> FieldRoles {
+    FieldRoles::VOCABULARY | FieldRoles::REFERENCE | FieldRoles::PUBLIC
+}
+
+fn of_derived(key: &str) -> FieldRoles {
+    match key {
+        "value" => FieldRoles::VALUE | FieldRoles::DESCRIPTION,
+        "title" => FieldRoles::TITLE | FieldRoles::FREE_TEXT | FieldRoles::DESCRIPTION,
+        "comment" => FieldRoles::FREE_TEXT | FieldRoles::COMMENT,
+        "modified" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::MODIFIED,
+        "first_seen" => FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::FIRST_SEEN,
+        "last_seen" => FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::LAST_SEEN,
+        _ => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY,
+    }
+}
+
+/// The roles of a field in the top-level `property` of a STIX object. They tell policy what it may redact, and
+/// search what to index.
+pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
+    let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
+    let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
+    let type_name = unit.type_name.as_str();
+
+    match property {
+        "type" | "id" | "spec_version" | "object_marking_refs" | "granular_markings" => structure | identifier(),
+        "created" | "revoked" => structure,
+        "modified" => structure | FieldRoles::MODIFIED,
+
+        // Terms of use must stay with what they govern.
+        _ if type_name == "marking-definition" => structure | FieldRoles::PUBLIC,
+
+        "labels" if unit.kind == UnitKind::Tag => {
+            FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(type_name == OBJECT_LABEL) | FieldRoles::DESCRIPTION
+        }
+        "name" | "aliases" if is_observable(type_name) => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
+        "name" | "aliases" => match type_name {
+            "report" | "grouping" | "incident" | "indicator" | "observed-data" => prose,
+            // These names come from public catalogues.
+            "attack-pattern" | "course-of-action" | "vulnerability" | "location" => FieldRoles::PLAIN,
+            _ => FieldRoles::PLAIN | FieldRoles::NAME | FieldRoles::DESCRIPTION,
+        },
+
+        // Texts, and who wrote them.
+        "description" => prose | FieldRoles::COMMENT,
+        "content" => prose | FieldRoles::BODY,
+        "abstract" | "explanation" | "objective" | "goals" | "contents" | "body" => prose,
+        "authors" | "contact_information" => FieldRoles::ATTRIBUTION | FieldRoles::PROSE,
+        "external_references" => FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(is_key(field, "description")),
+
+        "first_seen" | "first_observed" | "start_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
+        "last_seen" | "last_observed" | "stop_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
+        "payload_bin" => FieldRoles::PLAIN | FieldRoles::ATTACHMENT,
+
+        // The indicator values in these properties are extracted into separate units.
+        "pattern" | "value" | "objects" => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
+        "account_login" | "user_id" | "display_name" | "credential" | "path" | "command_line" => {
+            FieldRoles::PLAIN | FieldRoles::PROSE | FieldRoles::NAME
+        }
+
+        // All others are judged by the form of their name. Custom properties and extensions have no role.
+        _ if property.starts_with("x_") => FieldRoles::NONE,
+        _ if property.ends_with("_ref") || property.ends_with("_refs") => FieldRoles::PLAIN | identifier(),
+        _ if property.ends_with("_types") || VOCABULARIES.contains(&property) => {
+            FieldRoles::PLAIN | FieldRoles::VOCABULARY
+        }
+        "extensions" => FieldRoles::NONE,
+        _ => FieldRoles::PLAIN.when(is_observable(type_name) || type_name == "location"),
+    }
+}
+
+/// Properties whose values are picked from a list or written by a program.
+#[rustfmt::skip] // A table.
+const VOCABULARIES: [&str; 31] = [
+    "architecture_execution_envs", "capabilities", "confidence", "context", "count", "defanged", "identity_class",
+    "implementation_languages", "is_family", "kill_chain_phases", "lang", "number_observed", "opinion", "pattern_type",
+    "pattern_version", "personal_motivations", "primary_motivation", "product", "published", "relationship_type",
+    "resource_level", "result", "roles", "secondary_motivations", "sectors", "sophistication", "summary", "tool_version",
+    "valid_from", "valid_until", "version",
+];
+
+fn is_key(field: &Attribute, key: &str) -> bool {
+    keys(field).next_back() == Some(key)
+}

@@ -1,0 +1,234 @@
+//! Moves invalid objects from a document into its header, where they are not published but still restrict other objects.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use jiff::Timestamp;
+
+use super::document::{DocumentHeader, ObjectEditor, StixDocument};
+use super::lattice::restriction;
+use super::marking_analysis::MarkingAnalysis;
+use super::object_analysis::ObjectAnalysis;
+use super::stored::{OutsideObject, OutsideObjects};
+use super::validate::{InvalidStixObject, TIMES, count_values, text, time, validate};
+use super::values::{TOO_MANY_VALUES, VALUES_MAX};
+use crate::formats::format::Warning;
+use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::json::{self, Kind, Value, quoted};
+use crate::values::labelling::printable;
+
+/// The header key that lists skipped objects, each with its `cause` and `object`.
+pub(super) const MEMBER: &str = "skipped";
+/// Maximum number of invalid objects reported individually.
+const LISTED_MAX: usize = 20;
+/// Maximum number of invalid objects in a document. A file with more is rejected.
+const SKIPPED_MAX: usize = 10_000;
+
+/// Computes line numbers for values visited in file order.
+pub(super) struct LineCounter<'f> {
+    file: &'f [u8],
+    offset: usize,
+    line: usize,
+}
+
+impl<'f> LineCounter<'f> {
+    pub(super) fn of(file: &'f [u8]) -> Self {
+        Self { file, offset: 0, line: 1 }
+    }
+
+    fn locate(&mut self, value: &Value<'_>) -> (usize, usize) {
+        let offset = json::offset_in(self.file, value.raw);
+        self.line += self.file.get(self.offset..offset).unwrap_or_default().iter().filter(|c| **c == b'\n').count();
+        self.offset = offset;
+        (offset, self.line)
+    }
+}
+
+/// The offset of an object that causes its file to be rejected, and the reason.
+type InvalidObjectAt = (usize, String);
+
+/// The result of validating each object of a document.
+#[derive(Default)]
+struct ValidationResults {
+    faults: Vec<InvalidObjectAt>,
+    /// For each fault, its entry in the header, as JSON.
+    header_entries: Vec<String>,
+    /// The new text of objects by position: a repaired object, or an empty text for an invalid one.
+    edits: BTreeMap<usize, String>,
+    /// Whether there is a valid object other than a definition.
+    has_content: bool,
+}
+
+/// Whether the invalid objects of a document can be left out.
+enum SkipVerdict {
+    Safe,
+    /// The skipped object with this index could restrict others.
+    CouldRestrict(usize),
+}
+
+/// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
+/// how its times are written is repaired.
+pub(super) fn set_aside(
+    document: &StixDocument<'_, '_>,
+    header: &mut DocumentHeader,
+    lines: &mut LineCounter<'_>,
+) -> Result<Option<String>, InvalidObjectAt> {
+    let ValidationResults { faults, header_entries, mut edits, has_content } = validate_objects(document, lines)?;
+    if edits.is_empty() {
+        return Ok(None);
+    }
+
+    let valid = document.rewritten(|position, _| edits.remove(&position), None);
+    let Some(first_fault) = faults.first().cloned() else {
+        // All edits were repairs, so nothing is skipped.
+        return Ok(Some(valid));
+    };
+    if !has_content {
+        return Err(first_fault);
+    }
+
+    // Skipping an object must never let the others be shared more widely.
+    header.other = vec![(MEMBER.to_owned(), format!("[{}]", header_entries.join(",")))];
+    let verdict = first_restricting(header, &valid).ok_or(first_fault)?;
+    if let SkipVerdict::CouldRestrict(index) = verdict
+        && let Some((offset, cause)) = faults.get(index)
+    {
+        return Err((*offset, format!("{cause}; it is not skipped, because it could restrict other objects")));
+    }
+    Ok(Some(valid))
+}
+
+/// Sorts a document's objects into valid, repaired and invalid ones. Fails at an object for which the whole file is rejected.
+fn validate_objects(
+    document: &StixDocument<'_, '_>,
+    lines: &mut LineCounter<'_>,
+) -> Result<ValidationResults, InvalidObjectAt> {
+    let mut results = ValidationResults::default();
+    let mut value_count = 0;
+
+    for (position, object) in document.objects().enumerate() {
+        match count_values(&object) {
+            Ok(count) => value_count += count,
+            Err(error) => {
+                let Some(repaired) = with_utc_times(&object) else {
+                    results.add_invalid(position, &object, &error, lines)?;
+                    continue;
+                };
+                results.edits.insert(position, repaired);
+            }
+        }
+
+        // Check the limit early, because parsing would detect it only after far more work.
+        if value_count > VALUES_MAX {
+            let (offset, _) = lines.locate(&object);
+            return Err((offset, TOO_MANY_VALUES.to_string()));
+        }
+
+        results.has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
+    }
+    Ok(results)
+}
+
+impl ValidationResults {
+    /// Records an invalid object as skipped. Fails if there are too many, or if it cannot be skipped safely.
+    fn add_invalid(
+        &mut self,
+        position: usize,
+        object: &Value<'_>,
+        error: &InvalidStixObject,
+        lines: &mut LineCounter<'_>,
+    ) -> Result<(), InvalidObjectAt> {
+        let id = text(object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
+        let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
+        let (offset, line) = lines.locate(object);
+
+        if self.faults.len() == SKIPPED_MAX {
+            return Err((offset, format!("{cause}; more than {SKIPPED_MAX} objects are invalid")));
+        }
+
+        // Reject a nested list, because the markings of objects inside it would never be read.
+        if !matches!(object.kind, Kind::Object(_) | Kind::Scalar) {
+            return Err((offset, cause));
+        }
+
+        let cause_json = quoted(&format!("{cause} (line {line})"));
+        self.header_entries.push(format!(r#"{{"cause":{},"object":{}}}"#, cause_json, object.raw));
+        self.faults.push((offset, cause));
+        self.edits.insert(position, String::new());
+        Ok(())
+    }
+}
+
+/// An object with its times in STIX's form, if that makes it valid. Scripts write `+00:00` or a space, which is unambiguous.
+fn with_utc_times(object: &Value<'_>) -> Option<String> {
+    let mut edited = ObjectEditor::of(object);
+    for key in TIMES.into_iter().chain(["created", "modified"]).filter(|key| time(object, key).is_none()) {
+        if let Some(instant) = text(object, key).and_then(|text| text.parse::<Timestamp>().ok()) {
+            let digits = if instant.subsec_nanosecond() % 1_000_000 == 0 { 3 } else { 9 };
+            edited.set(key, format!("\"{instant:.digits$}\""));
+        }
+    }
+    Some(edited.finish())
+        .filter(|text| json::parse_large(text.as_bytes()).is_ok_and(|object| validate(&object).is_ok()))
+}
+
+/// Looks for a skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
+/// detectors from finding its values elsewhere. `None` if the document is unreadable.
+fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
+    let mut native = Vec::new();
+    header.write(&mut native, valid);
+    let value = json::parse_large(&native).ok()?;
+    let document = StixDocument::of(&value).ok()?;
+    let outside = OutsideObjects::of_header(&document);
+    let analysis = MarkingAnalysis::of(&document, &outside, &[]).ok()?;
+
+    let content = analysis.own().iter().filter(|facts| !facts.is_definition());
+    let widest = content.map(|facts| restriction(&facts.marking)).min()?;
+    let could_restrict = |(facts, object): (&ObjectAnalysis<'_>, &OutsideObject<'_>)| {
+        let signs = signs_in("", &object.value);
+        facts.type_name() == "marking-definition"
+            || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
+            || facts.parts.values().chain([&facts.marking]).any(|marking| restriction(marking) > widest)
+            || signs.tlp.max(signs.suspected) > widest.max(Some(Tlp::Green))
+    };
+
+    match analysis.outside().iter().zip(&outside.objects).position(could_restrict) {
+        Some(index) => Some(SkipVerdict::CouldRestrict(index)),
+        None => Some(SkipVerdict::Safe),
+    }
+}
+
+/// The restriction hints in all strings of a value. The regular scan does not see skipped objects.
+fn signs_in(key: &str, value: &Value<'_>) -> RestrictionSigns {
+    let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
+    let members = value.members().map(|member| signs_in(key, &member));
+    value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, RestrictionSigns::and)
+}
+
+/// Warnings that tell the publisher which objects were skipped.
+pub(super) fn warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
+    let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
+    let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| text(&entry, "cause"));
+    // Sanitise the text, because the header may have been submitted with the document.
+    let shown = causes.map(|cause| cause.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect());
+    let mut warnings: Vec<_> = shown.map(Warning::InvalidObject).collect();
+    warnings.extend(Some(entries.count()).filter(|more| *more > 0).map(Warning::MoreInvalidObjects));
+    warnings
+}
+
+const CAUSE_CHARS_MAX: usize = 400;
+
+impl<'a> OutsideObjects<'a> {
+    pub(super) fn of_header(document: &StixDocument<'_, 'a>) -> Self {
+        let object = |value| OutsideObject {
+            value,
+            floor: None,
+            has_publisher_label: false,
+            is_foreign: false,
+            is_skipped: true,
+        };
+        let entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
+        let objects = entries.filter_map(|entry| entry.get("object").cloned()).map(object).collect();
+        Self { objects, answers: document.answers(), ignores_missing: false }
+    }
+}

@@ -1,0 +1,346 @@
+//! Cuts a STIX document into units (`protocol-spec/04-object.md`, 4.11).
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::units::Units;
+
+use super::document::{OBJECTS, StixDocument};
+use super::lattice::{strictest, unrestricted};
+use super::links::is_optional_reference;
+use super::marking_analysis::MarkingAnalysis;
+use super::object_analysis::{ObjectAnalysis, selected_limits, stated_role, with_role};
+use super::selector;
+use super::validate::{split_id, text, time};
+use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
+use crate::formats::format::ParseError;
+use crate::formats::indicator::derived_uuid;
+use crate::values::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quoted};
+
+/// The member of the container that names the creator. It is not in the document.
+pub(super) const CREATOR: &str = "x_cresset_creator";
+/// Types of units that are not objects. STIX's own types have no capitals.
+pub(super) const REFERENCE: &str = "Reference";
+pub(super) const PROPERTY: &str = "Property";
+pub(super) const CREATOR_PROPERTY: &str = "CreatorProperty";
+pub(super) const OBJECT_LABEL: &str = "ObjectLabel";
+const LABEL: &str = "Label";
+const TITLE: &str = "Title";
+
+/// Types whose name can be the title of their document, the best first.
+const TITLED: [&[&str]; 3] =
+    [&["report", "x-mitre-collection"], &["grouping", "incident"], &["campaign", "intrusion-set", "threat-actor"]];
+
+/// The units of a document, and the UUID of the identity that created all of it.
+pub(super) fn cut(
+    document: &StixDocument<'_, '_>,
+    uuid: ObjectUuid,
+    analysis: &MarkingAnalysis<'_>,
+) -> Result<(Units, Option<String>), ParseError> {
+    let metadata = DocumentMetadata::of(document, analysis);
+
+    // Treat every document as a bundle: supply the bundle's members if it has none, and put a single object into a list.
+    let empty_bundle_json = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
+    let empty_bundle = json::parse(empty_bundle_json.as_bytes())?;
+    let bundle = document.bundle().unwrap_or(&empty_bundle);
+    let objects = match document.list() {
+        Some(list) => list.clone(),
+        None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
+    };
+
+    // The member that names the creator is the hub's own, so a submitted one is dropped.
+    let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
+    let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
+    if let Some(creator) = &metadata.creator {
+        members.push((CREATOR.into(), json::parse(creator.json.as_bytes())?));
+    }
+    members.push((OBJECTS.into(), objects));
+
+    let rule = StixSplitRule { uuid, analysis, objects: analysis.own(), outline: Some(&metadata) };
+    let mut value_count = 0;
+    let mut last_counted = None;
+    let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
+    let root = Value { raw: "", kind: Kind::Object(members) };
+    let units = json::cut(&root, container, |place, value| {
+        let spec = rule.part(place, value);
+
+        // Count each object's values once, although the rule is called twice for the first object.
+        if let ([_, Step::Index(position)], Some(spec)) = (place, &spec)
+            && last_counted.replace(*position) != Some(*position)
+        {
+            value_count += spec.derived.len();
+        }
+        if value_count > VALUES_MAX { Err(TOO_MANY_VALUES) } else { Ok(spec) }
+    })?;
+
+    Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+}
+
+/// The units of the outside objects in `analysis`, without a container or derived values.
+pub(super) fn cut_outside(
+    objects: Vec<Value<'_>>,
+    analysis: &MarkingAnalysis<'_>,
+) -> Result<impl Iterator<Item = Unit> + use<>, ParseError> {
+    let rule = StixSplitRule { uuid: ObjectUuid([0; 16]), analysis, objects: analysis.outside(), outline: None };
+    let root =
+        Value { raw: "", kind: Kind::Object(vec![(OBJECTS.into(), Value { raw: "", kind: Kind::Array(objects) })]) };
+    let container = UnitSpec::new(UnitKind::Container, PROPERTY, unrestricted());
+    Ok(json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?.into_iter().skip(1))
+}
+
+struct DocumentMetadata {
+    /// The position of the object whose name is the title.
+    title: Option<usize>,
+    creator: Option<StixCreator>,
+    /// For ids with several versions, the position of the newest. Only its values count.
+    newest: HashMap<String, usize>,
+}
+
+struct StixCreator {
+    uuid: ObjectUuid,
+    json: String,
+    /// The creator's own marking; `None` keeps the creator in the container, where detectors look for the source's name.
+    marking: Option<Marking>,
+}
+
+impl DocumentMetadata {
+    /// Chooses a document's title and creator, and finds the newest version of each of its objects.
+    fn of(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> Self {
+        let mut best_title = None;
+        let mut creator_name = None;
+        for (position, (object, facts)) in document.objects().zip(analysis.own()).enumerate() {
+            let Some(name) = text(&object, "name") else { continue };
+            let name_marking = facts.strictest_marking_at(&key("name"));
+
+            if analysis.creators.contains_key(&facts.id) {
+                creator_name.get_or_insert((name, name_marking));
+            } else if !facts.is_definition() && facts.marking.identifier_role.is_none() {
+                // Prefer the least restricted name, so that a hidden object does not affect whether there is a title.
+                let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
+                let candidate = (name_marking.tlp, facts.type_name() == "identity", rank, position);
+                if best_title.is_none_or(|best| candidate < best) {
+                    best_title = Some(candidate);
+                }
+            }
+        }
+
+        Self {
+            title: best_title.map(|(.., position)| position),
+            newest: find_newest_versions(document, analysis),
+            creator: find_sole_creator(analysis, creator_name),
+        }
+    }
+}
+
+/// The position of the newest version of each id. Empty if no id has several versions.
+fn find_newest_versions(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> HashMap<String, usize> {
+    if analysis.by_id.len() >= analysis.objects.len() {
+        return HashMap::new();
+    }
+
+    let mut latest = HashMap::new();
+    for (position, (object, facts)) in document.objects().zip(analysis.own()).enumerate() {
+        let version = (time(&object, "modified"), position);
+        latest.entry(&facts.id).and_modify(|known| *known = version.max(*known)).or_insert(version);
+    }
+    latest.into_iter().map(|(id, (_, position))| (id.to_string(), position)).collect()
+}
+
+/// The creator of a document, if it has exactly one. `name` is its name with the marking of that, if the document has it.
+fn find_sole_creator(analysis: &MarkingAnalysis<'_>, name: Option<(Cow<'_, str>, Marking)>) -> Option<StixCreator> {
+    if analysis.creators.len() != 1 {
+        return None;
+    }
+    let (id, reference_marking) = analysis.creators.first_key_value()?;
+    let (_, uuid) = split_id(id)?;
+
+    let mut marking = reference_marking.clone();
+    let mut name_member = String::new();
+    if let Some((name, name_marking)) = name {
+        marking = strictest(reference_marking, &name_marking);
+        name_member = format!(",\"name\":{}", quoted(&name));
+    }
+    let json = format!("{{\"uuid\":\"{}\"{name_member}}}", uuid.hyphenated());
+
+    let is_anonymous = analysis.widest.strip_attribution && marking.tlp <= analysis.widest.tlp;
+    let stays_in_container = is_anonymous || marking == analysis.widest;
+    Some(StixCreator { uuid, json, marking: if stays_in_container { None } else { Some(marking) } })
+}
+
+struct StixSplitRule<'r, 'a> {
+    uuid: ObjectUuid,
+    analysis: &'r MarkingAnalysis<'a>,
+    objects: &'r [ObjectAnalysis<'a>],
+    /// `None` for objects outside the document.
+    outline: Option<&'r DocumentMetadata>,
+}
+
+impl StixSplitRule<'_, '_> {
+    fn part(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+        let other = |marking: &Marking| UnitSpec::new(UnitKind::Other, PROPERTY, marking.clone());
+        match place {
+            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object(*at, self.objects.get(*at)?, value)),
+            [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property(*at, inside, value),
+            [Step::Key(CREATOR)] => self.outline?.creator.as_ref()?.marking.as_ref().map(other),
+            [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
+            // A custom property of the bundle may be about any object.
+            [_] => Some(other(&self.analysis.strictest)),
+            _ => None,
+        }
+    }
+
+    fn object(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
+        let is_creator = facts.type_name() == "identity" && self.analysis.creators.contains_key(&facts.id);
+        let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
+        let mut part = UnitSpec::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
+
+        let Some(outline) = self.outline else { return part };
+        if outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
+            part.derived = self.values(facts, object);
+        }
+        if outline.title == Some(at)
+            && let Some(name) = object.get("name")
+        {
+            let marking = facts.strictest_marking_at(&key("name"));
+            let fields = vec![("title", name.raw.to_owned())];
+            let type_name = TITLE.to_owned();
+            part.derived.push(DerivedUnit { kind: UnitKind::Other, type_name, uuid: None, marking, fields });
+        }
+        part
+    }
+
+    /// Makes a unit of each value in an object's pattern or observables, so that it can be searched for and
+    /// filtered by itself.
+    fn values(&self, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> Vec<DerivedUnit> {
+        let values = values::of_object(object, facts.type_name());
+        if values.is_empty() {
+            return Vec::new();
+        }
+
+        let copies = collect_copied_properties(facts, object);
+        let has_stated_role = stated_role(object).is_some();
+        let mut markings_by_property = HashMap::new();
+        let mut units = Vec::with_capacity(values.len());
+
+        for (number, StixValue { type_name, value, to_detect, property }) in values.into_iter().enumerate() {
+            let mut marking = markings_by_property
+                .entry(property)
+                .or_insert_with_key(|name| facts.strictest_marking_at(&key(name)))
+                .clone();
+
+            // Copy the object's times and name, unless they are more restricted than the value or only repeat it.
+            let mut fields = vec![("value", quoted(&value)), ("to_ids", to_detect.to_string())];
+            for copy in &copies {
+                let repeats_value = copy.key == "comment" && copy.json.contains(&value);
+                if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
+                    fields.push((copy.key, copy.json.to_owned()));
+                }
+            }
+
+            // A message's recipient is rarely the attacker, and an observed mailbox could belong to anybody.
+            let is_observed_mailbox = facts.type_name() == "observed-data" && type_name == "email";
+            if (type_name == "email-dst" || is_observed_mailbox) && !has_stated_role {
+                marking = with_role(&marking, IdentifierRole::Unknown);
+            }
+
+            // Include the document's UUID, so that two MISP events never share an attribute UUID.
+            let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
+            units.push(DerivedUnit {
+                kind: UnitKind::Attribute,
+                type_name: type_name.to_owned(),
+                uuid,
+                marking,
+                fields,
+            });
+        }
+        units
+    }
+
+    /// Creates units for labels, granular markings, the properties that they select, and optional references.
+    fn property(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+        let facts = self.objects.get(position)?;
+        let granular = facts.granular_marking_at(path_in_object);
+
+        // These are closures because most values start no unit, and need neither.
+        let marking = || match granular {
+            Some(part) => strictest(&facts.marking, part),
+            None => facts.marking.clone(),
+        };
+        let property_unit = |marking| {
+            let is_creator = self.analysis.creators.contains_key(&facts.id);
+            UnitSpec::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
+        };
+
+        match path_in_object {
+            [Step::Key("labels"), Step::Index(_)] if !self.analysis.creators.contains_key(&facts.id) => {
+                let is_of_report = self.outline.is_some_and(|metadata| metadata.title == Some(position))
+                    && facts.type_name() == "report";
+                Some(UnitSpec::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
+            }
+
+            // An entry names the properties that it marks, so it is as restricted as they are.
+            [Step::Key("granular_markings"), Step::Index(_)] => {
+                Some(property_unit(strictest(&facts.marking, &selected_limits(&facts.parts, value))))
+            }
+
+            _ if granular.is_some() => Some(property_unit(marking())),
+
+            // A reference to an object that may be hidden gets its own unit, so that it can be withheld with that object.
+            [Step::Key(key)] | [Step::Key(key), Step::Index(_)] if is_optional_reference(facts.type_name(), key) => {
+                let id = value.text().filter(|id| self.analysis.may_be_hidden(id, facts))?;
+                let (_, target) = split_id(&id)?;
+                Some(UnitSpec::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A property of an object that is copied into its value units.
+struct CopiedProperty<'a> {
+    /// Its key in a value unit.
+    key: &'static str,
+    json: &'a str,
+    marking: Marking,
+}
+
+fn collect_copied_properties<'a>(facts: &ObjectAnalysis<'_>, object: &Value<'a>) -> Vec<CopiedProperty<'a>> {
+    let keys: &[_] = if facts.type_name() == "indicator" { &OF_INDICATOR } else { &OF_OBSERVATION };
+
+    let mut copies = Vec::new();
+    for &(source_key, target_key) in keys {
+        let Some(value) = object.get(source_key) else { continue };
+        if value.kind == Kind::Scalar && value.raw.len() <= COPIED_BYTES_MAX {
+            copies.push(CopiedProperty {
+                key: target_key,
+                json: value.raw,
+                marking: facts.strictest_marking_at(&key(source_key)),
+            });
+        }
+    }
+    copies
+}
+
+/// Properties copied into each value unit of their object, as source and target keys.
+const OF_INDICATOR: [(&str, &str); 5] = [
+    ("modified", "modified"),
+    ("revoked", "revoked"),
+    ("valid_from", "first_seen"),
+    ("valid_until", "valid_until"),
+    ("name", "comment"),
+];
+const OF_OBSERVATION: [(&str, &str); 4] = [
+    ("modified", "modified"),
+    ("revoked", "revoked"),
+    ("first_observed", "first_seen"),
+    ("last_observed", "last_seen"),
+];
+/// Longer properties are not copied.
+const COPIED_BYTES_MAX: usize = 256;
+
+fn key(name: &str) -> [selector::Step; 1] {
+    [selector::Step::Key(name.to_owned())]
+}

@@ -1,0 +1,221 @@
+//! The values in patterns and cyber-observable objects, under the names of MISP's attribute types.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::pattern::{Comparison, Pattern};
+use super::validate::{is_observable, stix_pattern, text};
+use crate::formats::format::ParseError;
+use crate::formats::indicator::RULE_TYPES;
+use crate::values::json::Value;
+use crate::values::observable::CveId;
+
+/// The attribute type for a pattern that its extracted values do not fully represent.
+pub(super) const PATTERN: &str = "stix2-pattern";
+
+/// Maximum number of values in a document's patterns and observables. More single indicators would exceed the field limit.
+pub(super) const VALUES_MAX: usize = 1 << 18;
+
+pub(super) const TOO_MANY_VALUES: ParseError =
+    ParseError::TooMany { what: "values in patterns and observables", max: VALUES_MAX };
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StixValue {
+    pub(super) type_name: &'static str,
+    pub(super) value: String,
+    /// Whether a match on this value alone should raise an alert.
+    pub(super) to_detect: bool,
+    /// The property of the object that holds it.
+    pub(super) property: String,
+}
+
+pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<StixValue> {
+    let mut found = match type_name {
+        "indicator" => of_indicator(object),
+        "vulnerability" => {
+            let name = text(object, "name").filter(|name| CveId::read(name).is_some());
+            Vec::from_iter(name.map(|name| observed("vulnerability", name.into_owned(), "name")))
+        }
+        // STIX 2.0 embeds observables in `observed-data`.
+        "observed-data" => {
+            let inside = properties(object.get("objects")).flat_map(|(_, observable)| of_observable(observable));
+            inside.map(|found| StixValue { property: "objects".to_owned(), ..found }).collect()
+        }
+        _ if is_observable(type_name) || CUSTOM_OBSERVABLES.contains(&without_vendor(type_name)) => {
+            of_observable(object)
+        }
+        _ => Vec::new(),
+    };
+
+    let mut seen = BTreeSet::new();
+    found.retain(|found| !found.value.is_empty() && seen.insert((found.type_name, found.value.clone())));
+    found
+}
+
+/// Extracts the values of an indicator's pattern. A value is for detection only if matching it alone satisfies the
+/// pattern.
+fn of_indicator(indicator: &Value<'_>) -> Vec<StixValue> {
+    let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
+    let is_benign = types.any(|types| types.members().any(|name| name.raw == "\"benign\""));
+    let new_value = |type_name, value, to_detect: bool| StixValue {
+        to_detect: to_detect && !is_benign,
+        ..observed(type_name, value, "pattern")
+    };
+
+    // A rule in another language, such as YARA, is one value.
+    let Some(source) = stix_pattern(indicator) else {
+        let language = text(indicator, "pattern_type").unwrap_or_default();
+        let Some(rule_type) = RULE_TYPES.into_iter().find(|known| *known == language) else { return Vec::new() };
+        let Some(rule) = text(indicator, "pattern") else { return Vec::new() };
+        return vec![new_value(rule_type, rule.into_owned(), true)];
+    };
+
+    let Ok(pattern) = Pattern::parse(&source) else { return Vec::new() };
+    if let Some((type_name, value)) = service(&pattern) {
+        return vec![new_value(type_name, value, true)];
+    }
+
+    // A hash identifies a file, regardless of other conditions on that file.
+    let is_one_file = !pattern.has_other_terms
+        && pattern.comparisons.iter().all(|comparison| comparison.type_name == "file")
+        && source.matches("[file").count() <= 1;
+
+    let mut values = Vec::new();
+    let mut is_complete = !pattern.is_conjunction && !pattern.has_other_terms;
+    for Comparison { type_name, property, value } in pattern.comparisons {
+        let matches_alone = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
+        if let Some(misp_type) = attribute_type(&type_name, &property, &value) {
+            values.push(new_value(misp_type, value, matches_alone));
+            continue;
+        }
+
+        // No attribute type describes this value exactly, so it is at most searchable.
+        is_complete = false;
+        if let Some(misp_type) = search_type(&type_name, &property) {
+            values.push(new_value(misp_type, value, false));
+        }
+    }
+
+    // If the values do not say all that the pattern says, keep the pattern itself too.
+    if !is_complete {
+        values.push(new_value(PATTERN, source.into_owned(), true));
+    }
+    values
+}
+
+/// A pattern for one port of one host, as MISP writes `ip-dst|port`.
+fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
+    let [host, port] = pattern.comparisons.as_slice() else { return None };
+    let is_plain = pattern.is_conjunction && !pattern.is_disjunction && !pattern.has_other_terms;
+    let type_name = match (host.property.as_str(), port.property.as_str(), is_address(&host.value)) {
+        ("dst_ref.value", "dst_port", true) => "ip-dst|port",
+        ("src_ref.value", "src_port", true) => "ip-src|port",
+        ("dst_ref.value", "dst_port", false) => "hostname|port",
+        _ => return None,
+    };
+    is_plain.then(|| (type_name, format!("{}|{}", host.value, port.value)))
+}
+
+fn of_observable(observable: &Value<'_>) -> Vec<StixValue> {
+    let type_name = text(observable, "type").unwrap_or_default();
+    let type_name = without_vendor(&type_name);
+    let own = observable.fields().map(|(key, value)| (key, key.to_owned(), value));
+    let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
+
+    let mut values = Vec::new();
+    for (property, path, value) in own.chain(hashes) {
+        let Some(value) = value.text_or_number() else { continue };
+        let mut misp_type = attribute_type(type_name, &path, &value);
+        // Extracted values are attributed to the attacker, but an observed account could belong to anybody.
+        if misp_type.is_none() && type_name != "user-account" {
+            misp_type = search_type(type_name, &path);
+        }
+        if let Some(misp_type) = misp_type {
+            values.push(observed(misp_type, value.into_owned(), property));
+        }
+    }
+    values
+}
+
+fn observed(type_name: &'static str, value: String, property: &str) -> StixValue {
+    StixValue { type_name, value, to_detect: false, property: property.to_owned() }
+}
+
+pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {
+    object.into_iter().flat_map(Value::fields)
+}
+
+/// The MISP attribute type that describes a property of a STIX observable exactly, if there is one.
+fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
+    if let Some(algorithm) = property.strip_prefix("hashes.") {
+        return hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
+    }
+
+    Some(match (type_name, property) {
+        ("ipv4-addr" | "ipv6-addr", "value") => "ip-dst",
+
+        // A reference can lead to an address or to a name, so the value decides.
+        ("network-traffic", "src_ref.value") if is_address(value) => "ip-src",
+        ("network-traffic", "dst_ref.value") | ("domain-name", "resolves_to_refs.value") if is_address(value) => {
+            "ip-dst"
+        }
+        ("network-traffic", "src_ref.value" | "dst_ref.value") | ("hostname", "value") => "hostname",
+        ("domain-name", "value" | "resolves_to_refs.value") => "domain",
+        ("url", "value") => "url",
+
+        ("email-addr", "value") => "email",
+        ("email-message", "from_ref.value" | "sender_ref.value") => "email-src",
+        ("email-message", "to_refs.value" | "cc_refs.value" | "bcc_refs.value") => "email-dst",
+        ("email-message", "subject") => "email-subject",
+
+        ("file", "name") => "filename",
+        ("mac-addr", "value") => "mac-address",
+        ("autonomous-system", "number") => "AS",
+        ("mutex", "name") => "mutex",
+        ("windows-registry-key", "key") => "regkey",
+        _ => return None,
+    })
+}
+
+/// Observables that STIX does not define and OpenCTI exports.
+const CUSTOM_OBSERVABLES: [&str; 3] = ["cryptocurrency-wallet", "hostname", "user-agent"];
+
+fn without_vendor(type_name: &str) -> &str {
+    type_name.strip_prefix("x-opencti-").unwrap_or(type_name)
+}
+
+/// The type of a value that analysts search for, but that no attribute type describes exactly, so that it is not for detection.
+fn search_type(type_name: &str, property: &str) -> Option<&'static str> {
+    let last = property.rsplit('.').next().unwrap_or(property);
+    Some(match (type_name, last) {
+        // These names are too common to be useful.
+        ("software" | "autonomous-system" | "windows-registry-key", "name") => return None,
+        ("process" | "file" | "email-message", "name") | ("file" | "directory", "path") => "filename",
+        ("app", "id") => "mobile-application-id",
+        ("user-agent", "value") | (_, "User-Agent") => "user-agent",
+        ("software", "cpe") => "cpe",
+        ("artifact", "url") => "url",
+        ("configuration-profile", "id")
+        | ("x509-certificate", "serial_number" | "subject")
+        | ("user-account", "account_login" | "user_id")
+        | (_, "name" | "path" | "value" | "command_line" | "service_name" | "request_value" | "Host") => "text",
+        _ if property.contains("hashes.") || property.starts_with("cert.") => "text",
+        _ => return None,
+    })
+}
+
+fn hash_type(type_name: &str, algorithm: &str) -> Option<&'static str> {
+    const OF_FILES: [&str; 10] =
+        ["md5", "sha1", "sha224", "sha256", "sha384", "sha512", "sha3-256", "sha3-512", "ssdeep", "tlsh"];
+    match (type_name, algorithm) {
+        ("x509-certificate", "md5") => Some("x509-fingerprint-md5"),
+        ("x509-certificate", "sha1") => Some("x509-fingerprint-sha1"),
+        ("x509-certificate", "sha256") => Some("x509-fingerprint-sha256"),
+        ("file" | "artifact", _) => OF_FILES.into_iter().find(|known| known.replace('-', "") == algorithm),
+        _ => None,
+    }
+}
+
+fn is_address(value: &str) -> bool {
+    value.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_ok())
+}

@@ -1,0 +1,150 @@
+//! The dates that an object states in any format: when its author reported it, and when the activity was observed.
+
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::units::Units;
+use minicbor::{Decode, Encode};
+
+use crate::values::fields::{by_key, seconds, text};
+use crate::values::json::{is_derived, keys};
+
+/// The start of 1990. Programs write earlier dates, mostly of 1970, where they have none.
+pub const EARLIEST_DATE: u64 = 631_152_000;
+
+// How well a date says when the whole object was reported. These values are stored.
+/// The creation of any STIX object or rule, or the collection of an event.
+const OF_PART: u8 = 0;
+/// The creation of a STIX report, grouping or incident.
+const OF_HEADING: u8 = 1;
+/// The author's own date for the object.
+const OF_OBJECT: u8 = 2;
+
+/// STIX types whose times are those of the activity. An actor's or a malware's span its whole life.
+const STIX_OBSERVATIONS: [&str; 5] = ["sighting", "observed-data", "campaign", "incident", "infrastructure"];
+/// STIX types that are reused, so that their creation says nothing about the document.
+const STIX_REUSED: [&str; 4] = ["identity", "location", "attack-pattern", "course-of-action"];
+
+/// The dates in some units of an object, in POSIX seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct StatedDates {
+    /// The rank and the time. The best rank counts, and within it the latest time.
+    #[n(0)]
+    reported: Option<(u8, u64)>,
+    #[n(1)]
+    observed: Option<(u64, u64)>,
+}
+
+impl StatedDates {
+    /// The dates of an object.
+    pub fn of(schema: &dyn Schema, units: &Units) -> Self {
+        units.iter().map(|unit| Self::of_unit_in(schema, &unit)).fold(Self::default(), Self::merge)
+    }
+
+    /// The dates in one unit.
+    pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> Self {
+        let dates = unit.attributes.iter().filter_map(|field| Self::of_field(schema, unit, field));
+        let dates = dates.fold(Self::default(), Self::merge);
+        let is_ignored = || unit.kind != UnitKind::Container && schema.is_deleted(unit);
+        if dates.is_empty() || is_ignored() { Self::default() } else { dates }
+    }
+
+    /// The dates of both parts together. The order of merging does not matter.
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        let periods = self.observed.into_iter().chain(other.observed);
+        Self {
+            reported: self.reported.max(other.reported),
+            observed: periods.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1))),
+        }
+    }
+
+    /// Whether there is no date.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The author's date: MISP's `date`, STIX's `published` or else `created`, CSAF's first release, the date of the newest rule,
+    /// or when IntelMQ collected the newest event.
+    pub fn reported(&self) -> Option<u64> {
+        self.reported.map(|(_, time)| time)
+    }
+
+    /// The first and the last time at which the activity was seen.
+    pub fn observed(&self) -> Option<(u64, u64)> {
+        self.observed
+    }
+
+    /// Reads the date that one field states, if any. A date of reporting is ranked by how much of the object it
+    /// speaks for.
+    fn of_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
+        let type_name = unit.type_name.as_str();
+        // A generalised form of a time is not a date that the author stated.
+        let time = || if field.coarser_of().is_some() { None } else { time_of(&text(field)?) };
+        let reported = |rank: u8, time: Option<u64>| Some(Self { reported: Some((rank, time?)), observed: None });
+        let is_stix_property = || unit.kind == UnitKind::Object && is_stix_property(field);
+
+        match keys(field).next_back()? {
+            // STIX.
+            "published" if type_name == "report" && is_stix_property() => reported(OF_OBJECT, time()),
+            "created" if is_stix_property() && !STIX_REUSED.contains(&type_name) => {
+                let is_heading = matches!(type_name, "report" | "grouping" | "incident");
+                reported(if is_heading { OF_HEADING } else { OF_PART }, time())
+            }
+
+            // CSAF, IntelMQ and detection rules.
+            "initial_release_date" => reported(OF_OBJECT, time()),
+            "time.observation" => reported(OF_PART, time()),
+            "text" if matches!(type_name, "sigma" | "yara") => reported(OF_PART, date_of_rule(&text(field)?)),
+
+            // Times of the activity itself, in any format.
+            "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
+            | "aware_at" => {
+                let time = time().filter(|time| is_observation(unit, field, *time))?;
+                Some(Self { reported: None, observed: Some((time, time)) })
+            }
+
+            // The object's own date, such as that of a MISP event.
+            key if (key == "date" || unit.kind == UnitKind::Container)
+                && schema.roles(unit, field).has(FieldRoles::DATE) =>
+            {
+                reported(OF_OBJECT, time())
+            }
+            _ => None,
+        }
+    }
+}
+
+fn is_stix_property(field: &Attribute) -> bool {
+    keys(field).next() == Some("objects") && keys(field).count() == 2
+}
+
+fn is_observation(unit: &Unit, field: &Attribute, time: u64) -> bool {
+    // STIX's values repeat their object's times, and an indicator's validity. Galaxies describe other activity.
+    if is_derived(field) || unit.type_name.starts_with("Galaxy") {
+        return false;
+    }
+    if keys(field).next() != Some("objects") {
+        return true;
+    }
+    // `observed-data` must have times, so converters fill in the time of the last edit.
+    let edited = || by_key(unit, "modified").and_then(text).and_then(|text| time_of(&text));
+    STIX_OBSERVATIONS.contains(&unit.type_name.as_str())
+        && is_stix_property(field)
+        && (unit.type_name != "observed-data" || edited() != Some(time))
+}
+
+/// Reads Sigma's `date: 2021/03/04` and YARA's `date = "2021-03-04"`.
+fn date_of_rule(source: &str) -> Option<u64> {
+    source.lines().find_map(|line| {
+        let value = line.trim_start().strip_prefix("date")?.trim_start().strip_prefix([':', '='])?;
+        let day = value.trim_start().trim_start_matches(['"', '\'']).get(.."2021-03-04".len())?;
+        time_of(&day.replace('/', "-"))
+    })
+}
+
+fn time_of(text: &str) -> Option<u64> {
+    seconds(text).filter(|time| *time >= EARLIEST_DATE)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,249 @@
+//! Features: the values and topics by which objects of any format are related to each other.
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
+
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::units::Units;
+
+use crate::values::background::is_background;
+use crate::values::fields::{by_key, text, texts};
+use crate::values::incidental::{describes_stock_file, is_incidental};
+use crate::values::json::keys;
+use crate::values::observable::{Observable, mentioned_in, of_typed_value, values_in};
+use crate::values::topic::{Topic, TopicKind, topics};
+
+pub use crate::values::public_tools::is_public_tool;
+
+pub use self::{CorrelationEffect as Bearing, CorrelationFeature as Feature}; // former names
+
+const CITING_LABELS: [&str; 2] = [r#"misp:category="External analysis""#, r#"misp:type="link""#];
+/// MISP's objects for a section of a program. Unrelated programs have equal sections.
+const SECTION_OBJECTS: [&str; 3] = ["elf-section", "macho-section", "pe-section"];
+
+/// A value or technique that objects can have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum CorrelationFeature {
+    /// A value other than free text.
+    Value(Observable),
+    /// A technique of ATT&CK.
+    Technique(Topic),
+}
+
+/// Whether an occurrence of a feature relates its object to others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CorrelationEffect {
+    /// The occurrence links its object to others, or supports such a link.
+    Relates,
+    /// The occurrence only counts towards frequency.
+    Counts,
+}
+
+/// How strongly an occurrence of a feature relates its object to others. The strongest sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OccurrenceEffect {
+    /// The occurrence links its object to others.
+    Relates,
+    /// The occurrence is in passing: the host of a URL, or a value in prose. It needs further evidence to link its object.
+    Supports,
+    /// The occurrence only counts towards frequency: it is deleted, exempt from correlation, a citation, a name in prose (usually a
+    /// source), or something that unrelated attacks share, such as a public tool or a registrar's mailbox.
+    Counts,
+}
+
+/// What objects can have in common: a value, or an actor, malware, campaign or technique.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ObjectFeature {
+    /// A value other than free text.
+    Value(Observable),
+    /// An actor, malware, campaign or technique.
+    Topic(Topic),
+}
+
+/// Calls `visit` for each occurrence of a feature in an object.
+pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(ObjectFeature, OccurrenceEffect)) {
+    let cited = citations(schema, units);
+
+    // In STIX, an indicator's values are units of their own, without its description.
+    let described = units.of_kind(UnitKind::Object).filter(|unit| describes_stock_file(unit, "description"));
+    let tools = BTreeSet::from_iter(described.filter_map(|unit| stix_object_of(&unit).cloned()));
+    let sections = units.of_kind(UnitKind::Object).filter(|unit| SECTION_OBJECTS.contains(&unit.type_name.as_str()));
+    let sections = BTreeSet::from_iter(sections.filter_map(|unit| element_in(&unit, "Object").cloned()));
+    let is_stock = |unit: &Unit| {
+        describes_stock_file(unit, "comment")
+            || stix_object_of(unit).is_some_and(|object| tools.contains(object))
+            || element_in(unit, "Object").is_some_and(|object| sections.contains(object))
+    };
+
+    for (position, unit) in units.iter().enumerate() {
+        let is_cited = cited.contains(&position);
+        for (feature, effect) in of_unit(schema, &unit) {
+            let is_hash = matches!(feature, ObjectFeature::Value(Observable::Digest(_) | Observable::FuzzyHash(_)));
+            visit(feature, if is_cited || (is_hash && is_stock(&unit)) { OccurrenceEffect::Counts } else { effect });
+        }
+    }
+}
+
+/// The values and techniques of a unit, under which its object is indexed.
+pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(CorrelationFeature, CorrelationEffect)> {
+    let narrowed = of_unit(schema, unit).into_iter().filter_map(|(feature, effect)| {
+        let effect = match effect {
+            OccurrenceEffect::Relates | OccurrenceEffect::Supports => CorrelationEffect::Relates,
+            OccurrenceEffect::Counts => CorrelationEffect::Counts,
+        };
+        match feature {
+            ObjectFeature::Value(value) => Some((CorrelationFeature::Value(value), effect)),
+            ObjectFeature::Topic(topic) => {
+                (topic.kind == TopicKind::Technique).then_some((CorrelationFeature::Technique(topic), effect))
+            }
+        }
+    });
+    narrowed.collect()
+}
+
+/// The positions of the units whose value is a link to an article, and not an indicator.
+pub fn citations(schema: &dyn Schema, units: &Units) -> BTreeSet<usize> {
+    // In STIX, converters keep MISP's type and category as labels, which are units of their own.
+    let is_citing = |unit: &Unit| texts(schema, unit, FieldRoles::LABEL).any(|label| CITING_LABELS.contains(&&*label));
+    let labels = units.of_kind(UnitKind::Tag).filter(|unit| is_citing(unit));
+    let labelled = BTreeSet::from_iter(labels.filter_map(|unit| stix_object_of(&unit).cloned()));
+    let is_citation = |unit: &Unit| match unit.type_name.as_str() {
+        "link" => true,
+        "url" | "uri" => {
+            by_key(unit, "category").and_then(text).is_some_and(|category| category == "External analysis")
+                || stix_object_of(unit).is_some_and(|object| labelled.contains(object))
+        }
+        _ => false,
+    };
+    units.iter().enumerate().filter(|(_, unit)| is_citation(unit)).map(|(position, _)| position).collect()
+}
+
+fn stix_object_of(unit: &Unit) -> Option<&PathStep> {
+    match unit.attributes.first()?.path.as_slice() {
+        [PathStep::Key(list), object, ..] if list == "objects" => Some(object),
+        _ => None,
+    }
+}
+
+/// Lists the values and topics of a unit, each with how strongly it relates the unit's object to others.
+fn of_unit(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
+    let mut features = collect_stated_features(schema, unit);
+
+    // A value in prose is weak evidence, and a name there is usually that of a source.
+    for value in mentioned_in(schema, unit) {
+        let effect = match value {
+            Observable::Address(_) | Observable::Digest(_) | Observable::Vulnerability(_) => OccurrenceEffect::Supports,
+            _ => OccurrenceEffect::Counts,
+        };
+        features.push((ObjectFeature::Value(value), effect));
+    }
+
+    for topic in topics(schema, unit) {
+        let relates = match topic.kind {
+            TopicKind::Vulnerability | TopicKind::Product => continue,
+            // STIX's `tool` is legitimate software, but ATT&CK and MISP's galaxies also list malware under that type.
+            TopicKind::Malware => !is_public_tool(&topic) && (unit.type_name != "tool" || is_background(unit)),
+            TopicKind::Actor | TopicKind::Campaign | TopicKind::Technique => true,
+        };
+        let effect = if relates { OccurrenceEffect::Relates } else { OccurrenceEffect::Counts };
+        features.push((ObjectFeature::Topic(topic), effect));
+    }
+
+    // A unit that is deleted or exempt from correlation links nothing, but still shows how common its features are.
+    if schema.is_deleted(unit) || is_exempt(unit) {
+        for (_, effect) in &mut features {
+            *effect = OccurrenceEffect::Counts;
+        }
+    }
+    features
+}
+
+/// Lists an indicator's value and its parts, each with how strongly it relates the unit's object to others.
+fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
+    let values = Vec::from_iter(stated_values(schema, unit));
+
+    // The domain of a mailbox is its provider's, and a URL that STIX merely observes is often an article.
+    let has_foreign_host = values.iter().any(|value| match value {
+        Observable::Mailbox(_) => true,
+        Observable::Url(_) => stix_object_of(unit).is_some() && !schema.is_for_detection(unit),
+        _ => false,
+    });
+    let has_url = values.iter().any(|value| matches!(value, Observable::Url(_)));
+
+    let mut features = Vec::new();
+    for value in values {
+        let is_domain = matches!(value, Observable::Domain(_));
+        let effect = if (is_domain && has_foreign_host) || is_incidental(schema, unit, &value) {
+            OccurrenceEffect::Counts
+        } else if is_domain && has_url {
+            // The host of a URL needs further evidence to link two objects.
+            OccurrenceEffect::Supports
+        } else {
+            OccurrenceEffect::Relates
+        };
+        features.push((ObjectFeature::Value(value), effect));
+    }
+    features
+}
+
+/// An indicator's value and its parts, such as the host of a URL. Omits free text and generalised values.
+pub fn stated_values(schema: &dyn Schema, unit: &Unit) -> impl Iterator<Item = Observable> + use<> {
+    let values = values_in(schema, unit).next().map(|value| of_typed_value(schema.value_type(unit), &value));
+    values.into_iter().flatten().filter(|value| !matches!(value, Observable::Text(_)))
+}
+
+/// Whether the unit has MISP's `disable_correlation` flag. On the container, the flag applies to the whole object.
+pub fn is_exempt(unit: &Unit) -> bool {
+    let mut flags = unit.attributes.iter().filter(|field| matches!(field.value.as_str(), "true" | "1" | "\"1\""));
+    flags.any(|field| keys(field).next_back() == Some("disable_correlation"))
+}
+
+/// The event that contains the unit, in a batch of unrelated events such as IntelMQ sends.
+pub fn event_in_batch(unit: &Unit) -> Option<&PathStep> {
+    element_in(unit, "events")
+}
+
+/// The member of the list with this key that contains the unit.
+fn element_in<'u>(unit: &'u Unit, list: &str) -> Option<&'u PathStep> {
+    let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if key.as_str() == list);
+    unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
+}
+
+impl CorrelationFeature {
+    /// A human-readable name for the kind of feature.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Value(value) => value.kind(),
+            Self::Technique(topic) => topic.kind.name(),
+        }
+    }
+}
+
+impl Display for CorrelationFeature {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Value(value) => value.fmt(out),
+            Self::Technique(topic) => out.write_str(&topic.name),
+        }
+    }
+}
+
+impl ObjectFeature {
+    /// A human-readable name for the kind of feature.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Value(value) => value.kind(),
+            Self::Topic(topic) => topic.kind.name(),
+        }
+    }
+}
+
+impl Display for ObjectFeature {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Value(value) => value.fmt(out),
+            Self::Topic(topic) => out.write_str(&topic.name),
+        }
+    }
+}

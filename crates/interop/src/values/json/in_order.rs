@@ -1,0 +1,106 @@
+//! Writes fields that are in document order straight to text, without building a tree.
+
+use cresset_protocol::object::cti::{Attribute, PathStep};
+
+use crate::values::json::document::write_key;
+use crate::values::json::parser::{Kind, parse};
+
+/// Maximum number of members per container, because the duplicate check is quadratic.
+const MEMBERS_MAX: usize = 64;
+
+/// Serialises `fields`, skipping the first `depth` steps of their paths. This is a fast path with the same output as
+/// [`DocumentBuilder`](super::DocumentBuilder), and returns `None` for unusual input.
+pub(super) fn text_of(fields: &[Attribute], depth: usize) -> Option<String> {
+    let mut out = String::with_capacity(fields.iter().map(|field| field.value.len() + 16).sum());
+    write(fields, depth, &mut out).map(|()| out)
+}
+
+/// Writes the JSON value formed by `fields`, whose paths agree in their first `depth` steps. `None` for unusual
+/// input.
+fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
+    let first = fields.first()?;
+    let Some(first_step) = first.path.get(depth) else {
+        // The path ends here, so this must be exactly one scalar.
+        if fields.len() != 1 || !is_token(&first.value) {
+            return None;
+        }
+        out.push_str(&first.value);
+        return Some(());
+    };
+
+    let is_object = matches!(first_step, PathStep::Key(_));
+    let mut seen = Vec::new();
+    out.push(if is_object { '{' } else { '[' });
+
+    for member in fields.chunk_by(|one, other| one.path.get(depth) == other.path.get(depth)) {
+        // A step that comes back means that the fields are not in document order.
+        let step = member.first()?.path.get(depth)?;
+        if seen.len() >= MEMBERS_MAX || seen.contains(&step) {
+            return None;
+        }
+
+        if !seen.is_empty() {
+            out.push(',');
+        }
+        seen.push(step);
+
+        match step {
+            PathStep::Key(key) if is_object => {
+                write_key(key, out);
+                out.push(':');
+            }
+            PathStep::Ordinal(_) if !is_object => {}
+            _ => return None,
+        }
+        write(member, depth + 1, out)?;
+    }
+
+    out.push(if is_object { '}' } else { ']' });
+    Some(())
+}
+
+/// Whether a text is exactly one scalar. Without this check, a peer could inject members that appear in no unit.
+fn is_token(text: &str) -> bool {
+    let is_plain = |inside: &str| inside.bytes().all(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f));
+    text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).is_some_and(is_plain)
+        || parse(text.as_bytes()).is_ok_and(|value| value.kind == Kind::Scalar && value.raw.len() == text.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+
+    use super::*;
+    use crate::values::json::DocumentBuilder;
+
+    const TOKENS: [&str; 7] = [r#""x""#, r#""\n""#, "1", " 1", "{}", r#""x","c":"y""#, "\""];
+
+    fn field((steps, token): (Vec<u32>, usize)) -> Attribute {
+        let step = |number| match number {
+            0 => PathStep::Key("a".into()),
+            1 => PathStep::Key("b".into()),
+            2 => PathStep::Tag("t".into()),
+            _ => PathStep::Ordinal(number),
+        };
+        Attribute { path: steps.into_iter().map(step).collect(), value: TOKENS[token].to_owned() }
+    }
+
+    #[test]
+    fn nested_fields_are_written_and_a_token_with_further_members_is_not() {
+        let fields = [(vec![0], 0), (vec![1, 3], 1), (vec![1, 4, 0], 2)].map(field);
+        assert_eq!(text_of(&fields, 0).as_deref(), Some(r#"{"a":"x","b":["\n",{"a":1}]}"#));
+        assert_eq!(text_of(&[field((vec![0], 5))], 0), None);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_text_is_that_of_the_builder(shapes in vec((vec(0..5u32, 0..3), 0..TOKENS.len()), 1..4)) {
+            let fields = Vec::from_iter(shapes.into_iter().map(field));
+            if let Some(text) = text_of(&fields, 0) {
+                let mut builder = DocumentBuilder::default();
+                fields.iter().for_each(|field| builder.insert(&field.path, &field.value).unwrap());
+                assert_eq!(builder.finish(), Some(text.into_bytes()));
+            }
+        }
+    }
+}

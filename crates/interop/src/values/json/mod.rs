@@ -1,0 +1,29 @@
+//! Strict JSON (RFC 8259) that keeps every scalar as the exact token of its source.
+//!
+//! The parser also rejects byte order marks, invalid UTF-8, duplicate keys, lone surrogates, and depths and counts above the
+//! protocol's limits. Every error includes the byte offset.
+//!
+//! Each JSON format [`cut`]s its documents into units with its own rule, and [`rebuild`]s them from any subset of the units.
+
+mod document;
+mod in_order;
+mod marks;
+mod parser;
+mod rebuild;
+mod steps;
+mod units;
+
+pub use crate::values::error::{JsonError, JsonErrorKind};
+pub use document::DocumentBuilder;
+pub(crate) use document::{quoted, write_key};
+pub use marks::marks;
+pub(crate) use parser::offset_in;
+pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
+pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
+pub(crate) use steps::PathStepAllocator;
+pub use units::{DerivedUnit, Step, UnitSpec, cut, is_derived, keys};
+
+pub use self::{DerivedUnit as Derived, JsonErrorKind as JsonFault, RebuiltMember as Member, UnitSpec as Part}; // former names
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,509 @@
+//! The parser: one pass over a slice, borrowed tokens, recursion bounded by the depth limit.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cresset_protocol::limits::{ATTRIBUTES_MAX, NESTING_DEPTH_MAX, OBJECT_BYTES_MAX};
+
+use crate::values::error::{JsonError, JsonErrorKind, KEYS_MAX};
+
+/// A JSON value with the exact text that it was written as.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Value<'a> {
+    /// Its text, without surrounding white space.
+    pub raw: &'a str,
+    /// Its structure.
+    pub kind: Kind<'a>,
+}
+
+/// The structure of a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind<'a> {
+    /// Null, a boolean, a number or a string: `raw` says which.
+    Scalar,
+    /// Members in order.
+    Array(Vec<Value<'a>>),
+    /// A lazily parsed array, produced only by [`parse_large`]. See [`Value::members`].
+    Long(LongArray<'a>),
+    /// Members in order, keys decoded and distinct.
+    Object(Vec<(Cow<'a, str>, Value<'a>)>),
+}
+
+impl<'a> Value<'a> {
+    /// Member of an object by key.
+    pub fn get(&self, key: &str) -> Option<&Value<'a>> {
+        let Kind::Object(members) = &self.kind else { return None };
+        members.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+    }
+
+    /// The members of an array; empty for other values.
+    pub fn members(&self) -> impl Iterator<Item = Cow<'_, Value<'a>>> {
+        let (ready, mut parser) = match &self.kind {
+            Kind::Array(members) => (members.as_slice(), Parser::new("", 0)),
+            Kind::Long(array) => (&[][..], Parser { values_kept: 0, ..Parser::new(array.inside, array.long_levels) }),
+            _ => (&[][..], Parser::new("", 0)),
+        };
+        ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
+    }
+
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &Value<'a>)> {
+        let fields = if let Kind::Object(fields) = &self.kind { fields.as_slice() } else { &[] };
+        fields.iter().map(|(key, value)| (key.as_ref(), value))
+    }
+
+    /// The members of an array that is not [long](Kind::Long).
+    pub(crate) fn as_slice(&self) -> Option<&[Value<'a>]> {
+        if let Kind::Array(members) = &self.kind { Some(members) } else { None }
+    }
+
+    /// The decoded string under a key.
+    pub(crate) fn text_at(&self, key: &str) -> Option<Cow<'a, str>> {
+        self.get(key)?.text()
+    }
+
+    pub(crate) fn is_object(&self) -> bool {
+        matches!(self.kind, Kind::Object(_))
+    }
+
+    pub(crate) fn is_array(&self) -> bool {
+        matches!(self.kind, Kind::Array(_) | Kind::Long(_))
+    }
+
+    /// Decoded text of a string.
+    pub fn text(&self) -> Option<Cow<'a, str>> {
+        if matches!(self.kind, Kind::Scalar) { decode_string(self.raw) } else { None }
+    }
+
+    /// Text of a string, or the token of a number: formats mix the two freely.
+    pub fn text_or_number(&self) -> Option<Cow<'a, str>> {
+        match (&self.kind, self.raw.as_bytes().first()) {
+            (Kind::Scalar, Some(b'-' | b'0'..=b'9')) => Some(Cow::Borrowed(self.raw)),
+            _ => self.text(),
+        }
+    }
+}
+
+/// Where a token of a parsed text starts in that text.
+pub(crate) fn offset_in(text: &[u8], token: &str) -> usize {
+    token.as_ptr().addr().saturating_sub(text.as_ptr().addr())
+}
+
+/// An array whose members are parsed again on each use, because the parsed tree would be many times the size of the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LongArray<'a> {
+    /// The already validated text between the brackets.
+    inside: &'a str,
+    /// Remaining levels of nested long arrays.
+    long_levels: u8,
+}
+
+/// Arrays up to this size always keep their parsed members.
+const ARRAY_BYTES_KEPT: usize = 64 << 10;
+/// A document up to this size keeps all of its first [`VALUES_KEPT`] values, so that most documents are read once.
+const DOCUMENT_BYTES_KEPT: usize = 8 << 20;
+/// The number of parsed values kept in memory: about 30 MB as a tree.
+const VALUES_KEPT: usize = 1 << 18;
+/// Maximum nesting of long arrays, such as events and their attributes. Each level parses its contents once more.
+const LONG_LEVELS_MAX: u8 = 2;
+/// Up to this many keys, duplicates are found by linear search. Most objects have fewer.
+const KEYS_SCANNED: usize = 24;
+
+/// Minimum size of a text counted in `bytes_parsed`. Counting single tokens would only cause contention between threads.
+const COUNTED_BYTES_MIN: usize = 256;
+
+static BYTES_PARSED: AtomicU64 = AtomicU64::new(0);
+
+/// Bytes of JSON documents that this process has parsed. A long array counts each time that it is read.
+pub fn bytes_parsed() -> u64 {
+    BYTES_PARSED.load(Ordering::Relaxed)
+}
+
+/// Parses one document.
+///
+/// # Errors
+/// The first violation of strict JSON, with its byte offset.
+pub fn parse(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
+    parse_with(bytes, 0)
+}
+
+/// Parses one document that may have millions of values: the members of long arrays are checked, and not kept.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
+    parse_with(bytes, LONG_LEVELS_MAX)
+}
+
+/// Parses documents that follow each other, as in JSON Lines or concatenated files, each like [`parse_large`].
+///
+/// # Errors
+/// As [`parse`]. The sequence ends with its first error.
+pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
+    let mut parser = Parser::new(text_of(bytes)?, LONG_LEVELS_MAX);
+    Ok(std::iter::from_fn(move || {
+        parser.skip_space();
+        // Each concatenated file may have its own byte order mark.
+        if parser.bytes.get(parser.at..)?.starts_with(BYTE_ORDER_MARK) {
+            parser.at += BYTE_ORDER_MARK.len();
+            parser.skip_space();
+        }
+        parser.peek()?;
+        let value = parser.value(0);
+        if value.is_err() {
+            parser.at = parser.bytes.len();
+        }
+        Some(value)
+    }))
+}
+
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+fn text_of(bytes: &[u8]) -> Result<&str, JsonError> {
+    if bytes.len() as u64 > OBJECT_BYTES_MAX {
+        return Err(JsonError { offset: bytes.len(), fault: JsonErrorKind::TooLarge });
+    }
+    if bytes.starts_with(BYTE_ORDER_MARK) {
+        return Err(JsonError { offset: 0, fault: JsonErrorKind::ByteOrderMark });
+    }
+    std::str::from_utf8(bytes).map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonErrorKind::Utf8 })
+}
+
+fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
+    let mut parser = Parser::new(text_of(bytes)?, long_levels);
+    let value = parser.value(0)?;
+    parser.skip_space();
+    if parser.peek().is_none() { Ok(value) } else { Err(parser.fault(JsonErrorKind::Trailing)) }
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    bytes: &'a [u8],
+    at: usize,
+    values: usize,
+    /// Levels of long arrays whose members are not kept.
+    long_levels: u8,
+    /// No array is treated as long until this many values have been parsed.
+    values_kept: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn new(text: &'a str, long_levels: u8) -> Self {
+        if text.len() >= COUNTED_BYTES_MIN {
+            BYTES_PARSED.fetch_add(text.len() as u64, Ordering::Relaxed);
+        }
+        let values_kept = if text.len() <= DOCUMENT_BYTES_KEPT { VALUES_KEPT } else { 0 };
+        Self { text, bytes: text.as_bytes(), at: 0, values: 0, long_levels, values_kept }
+    }
+
+    /// The next member of an array whose text was read before.
+    fn next_member(&mut self) -> Option<Value<'a>> {
+        self.skip_space();
+        self.take_if(b',');
+        self.skip_space();
+        self.peek()?;
+        self.values = 0;
+        Some(self.value(0).expect("the array was validated when it was first parsed"))
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Value<'a>, JsonError> {
+        self.skip_space();
+        self.values += 1;
+        if self.values > ATTRIBUTES_MAX {
+            return Err(self.fault(JsonErrorKind::Count));
+        }
+        let start = self.at;
+        let kind = match self.peek() {
+            None => return Err(self.fault(JsonErrorKind::End)),
+            Some(b'{') => Kind::Object(self.object(depth)?),
+            Some(b'[') => self.array(depth)?,
+            Some(b'"') => self.string().map(|_| Kind::Scalar)?,
+            Some(b'-' | b'0'..=b'9') => self.number().map(|()| Kind::Scalar)?,
+            Some(_) => self.word().map(|()| Kind::Scalar)?,
+        };
+        Ok(Value { raw: self.since(start), kind })
+    }
+
+    /// Parses the object at the current position. Refuses duplicate keys, and more than [`KEYS_MAX`] members.
+    fn object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
+        self.open(depth)?;
+        let mut members = Vec::new();
+        let mut later_keys = BTreeSet::new();
+
+        self.skip_space();
+        if self.take_if(b'}') {
+            return Ok(members);
+        }
+
+        loop {
+            self.skip_space();
+            if members.len() == KEYS_MAX {
+                return Err(self.fault(JsonErrorKind::Keys));
+            }
+
+            let start = self.at;
+            let key = self.parse_key()?;
+
+            // Most objects are small, so the first keys are compared one by one, and only later ones go into a set.
+            let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| *known == key);
+            if is_among_first || (members.len() >= KEYS_SCANNED && !later_keys.insert(key.clone())) {
+                return Err(JsonError { offset: start, fault: JsonErrorKind::DuplicateKey });
+            }
+
+            self.skip_space();
+            self.expect(b':')?;
+            members.push((key, self.value(depth + 1)?));
+
+            self.skip_space();
+            if self.take_if(b'}') {
+                return Ok(members);
+            }
+            self.expect(b',')?;
+        }
+    }
+
+    /// Parses the key at the current position. It is copied only if it has escapes.
+    fn parse_key(&mut self) -> Result<Cow<'a, str>, JsonError> {
+        if self.peek() != Some(b'"') {
+            return Err(self.unexpected());
+        }
+
+        let start = self.at;
+        let has_escape = self.string()?;
+        let key = if has_escape {
+            decode_string(self.since(start))
+        } else {
+            self.text.get(start + 1..self.at - 1).map(Cow::Borrowed)
+        };
+        key.ok_or(JsonError { offset: start, fault: JsonErrorKind::Escape })
+    }
+
+    /// Parses the array at the current position. Of a long array only the text is kept, though every member is
+    /// validated.
+    fn array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
+        self.open(depth)?;
+        let start = self.at;
+        let mut members = Vec::new();
+
+        self.skip_space();
+        if self.take_if(b']') {
+            return Ok(Kind::Array(members));
+        }
+
+        loop {
+            let member = self.value(depth + 1)?;
+
+            // Parsed members take many times the memory of their text, so drop them once the array proves long.
+            let is_long = self.long_levels > 0 && self.values > self.values_kept && self.at - start > ARRAY_BYTES_KEPT;
+            if is_long {
+                members = Vec::new();
+            } else {
+                members.push(member);
+            }
+
+            let inside = self.since(start);
+            self.skip_space();
+            if self.take_if(b']') {
+                return Ok(if is_long {
+                    Kind::Long(LongArray { inside, long_levels: self.long_levels - 1 })
+                } else {
+                    Kind::Array(members)
+                });
+            }
+            self.expect(b',')?;
+        }
+    }
+
+    fn open(&mut self, depth: usize) -> Result<(), JsonError> {
+        if depth >= NESTING_DEPTH_MAX {
+            return Err(self.fault(JsonErrorKind::Depth));
+        }
+        self.at += 1;
+        Ok(())
+    }
+
+    /// Skips the string at the current position. Returns whether it contains an escape.
+    fn string(&mut self) -> Result<bool, JsonError> {
+        self.at += 1;
+        let mut has_escape = false;
+        loop {
+            self.at += plain_bytes(self.bytes.get(self.at..).unwrap_or_default());
+            match self.peek() {
+                None => return Err(self.fault(JsonErrorKind::End)),
+                Some(b'"') => {
+                    self.at += 1;
+                    return Ok(has_escape);
+                }
+                Some(b'\\') => {
+                    self.escape()?;
+                    has_escape = true;
+                }
+                Some(_) => return Err(self.fault(JsonErrorKind::Control)),
+            }
+        }
+    }
+
+    fn escape(&mut self) -> Result<(), JsonError> {
+        let start = self.at;
+        self.at += 1;
+        match self.peek() {
+            Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => {
+                self.at += 1;
+                Ok(())
+            }
+            Some(b'u') => match self.code_unit()? {
+                0xdc00..=0xdfff => Err(JsonError { offset: start, fault: JsonErrorKind::Surrogate }),
+                0xd800..=0xdbff => self.low_surrogate(start),
+                _ => Ok(()),
+            },
+            Some(_) => Err(JsonError { offset: start, fault: JsonErrorKind::Escape }),
+            None => Err(self.fault(JsonErrorKind::End)),
+        }
+    }
+
+    fn low_surrogate(&mut self, start: usize) -> Result<(), JsonError> {
+        let lone = JsonError { offset: start, fault: JsonErrorKind::Surrogate };
+        let is_escape = self.take_if(b'\\') && self.peek() == Some(b'u');
+        if is_escape && matches!(self.code_unit()?, 0xdc00..=0xdfff) { Ok(()) } else { Err(lone) }
+    }
+
+    /// Reads the `u` at the current position and the four hex digits after it.
+    fn code_unit(&mut self) -> Result<u16, JsonError> {
+        self.at += 1;
+        let mut unit = 0;
+        for _ in 0..4 {
+            let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
+            unit = unit << 4 | digit.ok_or_else(|| self.fault(JsonErrorKind::Escape))? as u16;
+            self.at += 1;
+        }
+        Ok(unit)
+    }
+
+    /// Skips the number at the current position, and checks it against the grammar of RFC 8259, section 6.
+    fn number(&mut self) -> Result<(), JsonError> {
+        let malformed = self.fault(JsonErrorKind::Number);
+
+        // The integer part is a single zero, or digits that do not begin with one.
+        self.take_if(b'-');
+        if !self.take_if(b'0') && self.digits() == 0 {
+            return Err(malformed);
+        }
+
+        // The fraction and the exponent are optional, but each needs a digit.
+        if self.take_if(b'.') && self.digits() == 0 {
+            return Err(malformed);
+        }
+        if self.take_if(b'e') || self.take_if(b'E') {
+            if !self.take_if(b'+') {
+                self.take_if(b'-');
+            }
+            if self.digits() == 0 {
+                return Err(malformed);
+            }
+        }
+
+        // Report `01` or `1.2.3` as a malformed number, not as a number with something after it.
+        match self.peek() {
+            Some(b'0'..=b'9' | b'.' | b'+' | b'-' | b'e' | b'E') => Err(malformed),
+            _ => Ok(()),
+        }
+    }
+
+    fn digits(&mut self) -> usize {
+        let start = self.at;
+        while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
+            self.at += 1;
+        }
+        self.at - start
+    }
+
+    fn word(&mut self) -> Result<(), JsonError> {
+        let rest = self.bytes.get(self.at..).unwrap_or_default();
+        let word = [b"true".as_slice(), b"false", b"null"].into_iter().find(|word| rest.starts_with(word));
+        self.at += word.ok_or_else(|| self.unexpected())?.len();
+        Ok(())
+    }
+
+    fn skip_space(&mut self) {
+        while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
+            self.at += 1;
+        }
+    }
+
+    fn peek(&self) -> Option<u8> {
+        self.bytes.get(self.at).copied()
+    }
+
+    fn take_if(&mut self, byte: u8) -> bool {
+        let found = self.peek() == Some(byte);
+        self.at += usize::from(found);
+        found
+    }
+
+    fn expect(&mut self, byte: u8) -> Result<(), JsonError> {
+        if self.take_if(byte) { Ok(()) } else { Err(self.unexpected()) }
+    }
+
+    /// Tokens start and end at ASCII characters, so the range is always on character boundaries.
+    fn since(&self, start: usize) -> &'a str {
+        self.text.get(start..self.at).unwrap_or_default()
+    }
+
+    fn unexpected(&self) -> JsonError {
+        self.fault(if self.peek().is_none() { JsonErrorKind::End } else { JsonErrorKind::Unexpected })
+    }
+
+    fn fault(&self, fault: JsonErrorKind) -> JsonError {
+        JsonError { offset: self.at, fault }
+    }
+}
+
+/// The number of bytes before the first quote, backslash or control character. Tests eight at a time.
+fn plain_bytes(text: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    // Sets the high bit of the first byte below `limit`. Later bytes may be flagged wrongly.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let (words, rest) = text.as_chunks::<8>();
+    for (number, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
+        let found = equal(word, b'"') | equal(word, b'\\') | below(word, 0x20);
+        if found != 0 {
+            return number * 8 + found.trailing_zeros() as usize / 8;
+        }
+    }
+    words.len() * 8 + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f)).count()
+}
+
+fn decode_string(raw: &str) -> Option<Cow<'_, str>> {
+    let inner = raw.strip_prefix('"')?.strip_suffix('"')?;
+    if inner.contains('\\') { serde_json::from_str(raw).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_is_scanned_up_to_its_first_special_byte() {
+        for (at, byte) in (0..20).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut text = [b'a'; 20];
+            text[at] = byte;
+            let expected = if matches!(byte, b'"' | b'\\' | 0..=0x1f) { at } else { text.len() };
+            assert_eq!(plain_bytes(&text), expected, "{at}, {byte}");
+        }
+    }
+
+    #[test]
+    fn members_are_kept_within_both_limits_and_the_same_beyond_them() {
+        for (count, padding, is_kept) in
+            [(VALUES_KEPT - 1, 0, true), (VALUES_KEPT, 0, false), (ARRAY_BYTES_KEPT, DOCUMENT_BYTES_KEPT, false)]
+        {
+            let text = format!("[{}]{}", vec!["7"; count].join(","), " ".repeat(padding));
+            let before = bytes_parsed();
+            let value = parse_large(text.as_bytes()).unwrap();
+            assert!(bytes_parsed() >= before + text.len() as u64);
+            assert_eq!(matches!(value.kind, Kind::Array(_)), is_kept, "{count}");
+            assert_eq!(value.members().filter(|member| member.raw == "7").count(), count);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Rebuilds a document that was [`cut`](super::cut), or members of one of its arrays, from any subset of its units.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_protocol::object::coarser::CoarserForm;
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use crate::values::error::{Loss, RebuildError};
+use crate::values::json::document::DocumentBuilder;
+use crate::values::json::in_order;
+use crate::values::json::units::is_derived;
+
+/// The disclosed part of one array member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RebuiltMember {
+    /// The path step that identifies the member in the array.
+    pub step: PathStep,
+    /// Its text, without generalised values; `{}` if it has nothing else.
+    pub json: String,
+    /// The strictest marking of its units.
+    pub marking: Marking,
+    /// Values disclosed only in generalised form: the path inside the member, the most precise form, and its token.
+    pub generalised: Vec<(Path, CoarserForm, String)>,
+}
+
+/// Inserts all fields except derived and generalised ones. The caller adds whatever a redacted document still needs.
+///
+/// # Errors
+/// The fields do not form a JSON document.
+pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
+    let mut document = DocumentBuilder::default();
+    for unit in units.iter() {
+        stated(&unit).try_for_each(|field| document.insert(&field.path, &field.value))?;
+    }
+    Ok(document)
+}
+
+/// Rebuilds the members of the array at the path `list`, one at a time. A complete copy yields them in document order.
+///
+/// # Errors
+/// As [`rebuild`]. Also fails if a unit spans several members, or if `visit` fails.
+pub fn each_member(
+    units: &Units,
+    list: &[&str],
+    mut visit: impl FnMut(RebuiltMember) -> Result<(), RebuildError>,
+) -> Result<(), RebuildError> {
+    let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
+    let depth = list.len() + 1;
+
+    // A redacted copy is sorted by marking, so the units of one member can be far apart. Find the last of each first.
+    let mut last_units = HashMap::new();
+    for (number, unit) in units.iter().enumerate() {
+        if let Some(step) = member_of(&unit, &list)? {
+            last_units.insert(step.clone(), number);
+        }
+    }
+
+    let mut unfinished = HashMap::new();
+    for (number, unit) in units.iter().enumerate() {
+        let Some(step) = member_of(&unit, &list)? else { continue };
+        let is_last = last_units.get(step) == Some(&number);
+
+        // Fast path: most members are one unit, which can be written without building a tree.
+        if is_last
+            && !unfinished.contains_key(step)
+            && !unit.attributes.iter().any(is_derived)
+            && let Some(json) = in_order::text_of(&unit.attributes, depth)
+        {
+            visit(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
+            continue;
+        }
+
+        let mut member = unfinished.remove(step).unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
+        member.add_unit(&unit, depth)?;
+        if is_last {
+            visit(member.finish(step.clone()))?;
+        } else {
+            unfinished.insert(step.clone(), member);
+        }
+    }
+    Ok(())
+}
+
+/// An array member whose units have not all been seen yet.
+struct PartialMember {
+    document: DocumentBuilder,
+    marking: Marking,
+    generalised: Vec<(Path, CoarserForm, String)>,
+}
+
+impl PartialMember {
+    fn new(marking: Marking) -> Self {
+        Self { document: DocumentBuilder::default(), marking, generalised: Vec::new() }
+    }
+
+    /// Adds the fields of a unit. The first `depth` steps of their paths lead to the member, and are dropped.
+    fn add_unit(&mut self, unit: &Unit, depth: usize) -> Result<(), RebuildError> {
+        for field in stated(unit) {
+            self.document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
+        }
+
+        self.marking = self.marking.merge(&unit.marking);
+        for (path, form, field) in generalised(unit) {
+            self.generalised.push((path.get(depth..).unwrap_or_default().to_vec(), form, field.value.clone()));
+        }
+        Ok(())
+    }
+
+    fn finish(self, step: PathStep) -> RebuiltMember {
+        let text = self.document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
+        let json = text.unwrap_or_else(|| "{}".to_owned());
+        RebuiltMember { step, json, marking: self.marking, generalised: self.generalised }
+    }
+}
+
+/// The values that [`rebuild`] leaves out because only a generalised form is shown, once for each field, type and form.
+pub fn generalised_losses(units: &Units) -> Vec<Loss> {
+    let mut losses = BTreeSet::new();
+    for unit in units.iter() {
+        for (_, form, field) in generalised(&unit) {
+            let key = super::keys(field).next_back().unwrap_or("value");
+            losses.insert(format!("`{key}` of `{}`: only its {}", unit.type_name, form.name()));
+        }
+    }
+    losses.into_iter().map(|what| Loss { what }).collect()
+}
+
+fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
+    unit.attributes.iter().filter(|field| !is_derived(field))
+}
+
+/// The most precise generalised form of each withheld value. Forms directly follow their value, most precise first.
+fn generalised(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &Attribute)> {
+    let mut before: Option<&[PathStep]> = None;
+    stated(unit).filter_map(move |field| {
+        let Some((path, form)) = field.coarser_of() else {
+            before = Some(&field.path);
+            return None;
+        };
+        (before.replace(path) != Some(path)).then_some((path, form, field))
+    })
+}
+
+fn member_of<'u>(unit: &'u Unit, list: &[PathStep]) -> Result<Option<&'u PathStep>, RebuildError> {
+    let mut steps = stated(unit).map(|field| {
+        let step = field.path.strip_prefix(list)?.first()?;
+        matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)).then_some(step)
+    });
+    let first = steps.next().flatten();
+    if steps.all(|step| step == first) { Ok(first) } else { Err(RebuildError::Astride) }
+}

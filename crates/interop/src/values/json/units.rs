@@ -1,0 +1,304 @@
+//! Cuts any JSON document into units, by a format's rule (`protocol-spec/04-object.md`, 4.2).
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use crate::values::error::ParseError;
+use crate::values::json::parser::{Kind, Value};
+use crate::values::json::steps::PathStepAllocator;
+
+/// Maximum number of units inside one top-level unit, which is held in memory as a whole.
+const OPEN_UNITS_MAX: usize = 1 << 17;
+/// Maximum total size of the paths inside one top-level unit.
+const OPEN_PATHS_BYTES_MAX: u64 = 128 << 20;
+/// The path step under which derived units are stored. It cannot collide with a JSON member's step.
+const DERIVED: &str = "derived";
+/// The unit type of an ordinary array member that is split off because another member of its array is a unit.
+const SIBLING: &str = "member";
+
+/// One step from the root of a document to a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step<'a> {
+    /// A member of an object.
+    Key(&'a str),
+    /// A zero-based array index. Only the rule sees it, because stored paths contain no positions.
+    Index(usize),
+}
+
+/// Describes a unit that starts at a JSON value.
+#[derive(Clone, Debug)]
+pub struct UnitSpec {
+    /// The kind of unit.
+    pub kind: UnitKind,
+    /// The format's name for the unit's type. It must not contain a value.
+    pub type_name: String,
+    /// Identifies the unit in its array. Unlike an ordinal, it leaves no gap if detectors later restrict a sibling.
+    pub uuid: Option<ObjectUuid>,
+    /// The unit's own marking, which is merged with its parent's.
+    pub marking: Marking,
+    /// Units derived from this one.
+    pub derived: Vec<DerivedUnit>,
+}
+
+/// A unit computed from the document, such as a value in a pattern. It is indexed and subject to policy, but never rebuilt.
+#[derive(Clone, Debug)]
+pub struct DerivedUnit {
+    /// The kind of unit.
+    pub kind: UnitKind,
+    /// The format's name for the unit's type.
+    pub type_name: String,
+    /// The unit's UUID.
+    pub uuid: Option<ObjectUuid>,
+    /// The unit's own marking, which is merged with that of the unit it is derived from.
+    pub marking: Marking,
+    /// Distinct keys, each with the token of a JSON scalar.
+    pub fields: Vec<(&'static str, String)>,
+}
+
+impl UnitSpec {
+    /// A unit without a UUID or derived units.
+    pub fn new(kind: UnitKind, type_name: impl Into<String>, marking: Marking) -> Self {
+        Self { kind, type_name: type_name.into(), uuid: None, marking, derived: Vec::new() }
+    }
+
+    /// Sets the UUID.
+    #[must_use]
+    pub fn with_uuid(self, uuid: ObjectUuid) -> Self {
+        Self { uuid: Some(uuid), ..self }
+    }
+}
+
+/// Cuts a document into units, the container first.
+///
+/// `rule` is called at least once for every value below the root. Where it returns `Some`, that value and its descendants form a
+/// unit, except for nested units. If an array contains any unit, each of its members becomes a unit, which preserves their order.
+///
+/// # Errors
+/// Any error from `rule`, or [`ParseError::Overfull`] if a unit or the object exceeds its limits.
+pub fn cut(
+    document: &Value<'_>,
+    container: UnitSpec,
+    mut rule: impl FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>,
+) -> Result<Units, ParseError> {
+    let rule: SplitRule<'_> = &mut rule;
+    let mut cutter =
+        JsonSplitter { rule, path: Path::new(), open: Vec::new(), done: Units::default(), paths: 0, flushed: 0 };
+    let marking = container.marking.clone();
+    cutter.unit(container, document, &[], &marking)?;
+    cutter.flush();
+    Ok(match cutter.open.pop() {
+        Some(container) => cutter.done.behind(container),
+        None => cutter.done,
+    })
+}
+
+/// Whether a field belongs to a [`DerivedUnit`].
+pub fn is_derived(field: &Attribute) -> bool {
+    field.path.iter().any(|step| matches!(step, PathStep::Tag(name) if name == DERIVED))
+}
+
+/// The keys in the path of a field, outermost first.
+pub fn keys(field: &Attribute) -> impl DoubleEndedIterator<Item = &str> {
+    field.path.iter().filter_map(|step| match step {
+        PathStep::Key(key) => Some(key.as_str()),
+        _ => None,
+    })
+}
+
+type SplitRule<'r> = &'r mut dyn FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>;
+
+struct JsonSplitter<'r> {
+    rule: SplitRule<'r>,
+    path: Path,
+    /// The container, followed by the units that may still receive fields.
+    open: Vec<Unit>,
+    done: Units,
+    /// Total size of all paths. `flushed` is its value at the last flush.
+    paths: u64,
+    flushed: u64,
+}
+
+/// The unit that receives the fields at the current position.
+#[derive(Clone, Copy)]
+struct EnclosingUnit<'m> {
+    unit: usize,
+    marking: &'m Marking,
+}
+
+impl JsonSplitter<'_> {
+    /// Makes `value` a unit at the current path, and adds the units derived from it. `marking` is its effective
+    /// one.
+    fn unit(
+        &mut self,
+        spec: UnitSpec,
+        value: &Value<'_>,
+        place: &[Step<'_>],
+        marking: &Marking,
+    ) -> Result<(), ParseError> {
+        let unit = self.open(spec.kind, spec.type_name, spec.uuid, marking.clone());
+        self.inside(value, place, EnclosingUnit { unit, marking })?;
+
+        // Derived units are not in the document, so they go below a reserved step that no JSON member can have.
+        let mut steps = PathStepAllocator::default();
+        for derived in spec.derived {
+            let derived_marking = derived.marking.merge(marking);
+            let uuid_step = derived.uuid.map(|uuid| PathStep::Uuid(uuid.0));
+            let step = steps.next(uuid_step, &derived_marking, Some(marking));
+            let derived_unit = self.open(derived.kind, derived.type_name, derived.uuid, derived_marking);
+
+            self.path.extend([PathStep::Tag(DERIVED.into()), step]);
+            for (key, token) in derived.fields {
+                self.path.push(PathStep::Key(key.into()));
+                self.put(derived_unit, token)?;
+                self.path.pop();
+            }
+            self.path.truncate(self.path.len() - 2);
+        }
+        Ok(())
+    }
+
+    /// Assigns the contents of `value` to the enclosing unit or to nested units.
+    fn inside(
+        &mut self,
+        value: &Value<'_>,
+        place: &[Step<'_>],
+        enclosing: EnclosingUnit<'_>,
+    ) -> Result<(), ParseError> {
+        match &value.kind {
+            Kind::Object(members) if !members.is_empty() => {
+                let mut place = place.to_vec();
+                for (key, member) in members {
+                    place.push(Step::Key(key));
+                    self.path.push(PathStep::Key(key.as_ref().into()));
+
+                    // The format's rule decides whether a unit starts at this member.
+                    match (self.rule)(&place, member)? {
+                        Some(spec) => {
+                            let marking = merged(&spec.marking, enclosing.marking)?;
+                            self.unit(spec, member, &place, &marking)?;
+                        }
+                        None => self.inside(member, &place, enclosing)?,
+                    }
+
+                    self.leave(enclosing);
+                    place.pop();
+                }
+                Ok(())
+            }
+
+            // If a unit starts anywhere in an array, each member becomes a unit, which preserves their order.
+            Kind::Array(_) | Kind::Long(_) if self.opens_any(value, place)? => self.list(value, place, enclosing),
+            _ => self.keep(value, enclosing),
+        }
+    }
+
+    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
+        let mut place = place.to_vec();
+        let mut steps = PathStepAllocator::default();
+        for (index, member) in list.members().enumerate() {
+            place.push(Step::Index(index));
+            let spec = (self.rule)(&place, &member)?;
+            let spec = spec.unwrap_or_else(|| UnitSpec::new(UnitKind::Other, SIBLING, enclosing.marking.clone()));
+            let marking = merged(&spec.marking, enclosing.marking)?;
+
+            self.path.push(steps.next(spec.uuid.map(|uuid| PathStep::Uuid(uuid.0)), &marking, Some(enclosing.marking)));
+            self.unit(spec, &member, &place, &marking)?;
+            self.leave(enclosing);
+            place.pop();
+        }
+        Ok(())
+    }
+
+    /// Whether the format's rule starts a unit anywhere inside `value`.
+    fn opens_any(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
+        if value.kind == Kind::Scalar {
+            return Ok(false);
+        }
+
+        let mut place = place.to_vec();
+        for (key, member) in value.fields() {
+            place.push(Step::Key(key));
+            if self.is_or_contains_unit(member, &place)? {
+                return Ok(true);
+            }
+            place.pop();
+        }
+
+        for (index, member) in value.members().enumerate() {
+            place.push(Step::Index(index));
+            if self.is_or_contains_unit(&member, &place)? {
+                return Ok(true);
+            }
+            place.pop();
+        }
+        Ok(false)
+    }
+
+    fn is_or_contains_unit(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
+        Ok((self.rule)(place, value)?.is_some() || self.opens_any(value, place)?)
+    }
+
+    fn keep(&mut self, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
+        match &value.kind {
+            Kind::Scalar => self.put(enclosing.unit, value.raw.to_owned()),
+            Kind::Object(members) if members.is_empty() => self.put(enclosing.unit, "{}".to_owned()),
+            Kind::Array(members) if members.is_empty() => self.put(enclosing.unit, "[]".to_owned()),
+            Kind::Object(members) => members
+                .iter()
+                .try_for_each(|(key, member)| self.keep_at(PathStep::Key(key.as_ref().into()), member, enclosing)),
+            Kind::Array(_) | Kind::Long(_) => (0..)
+                .zip(value.members())
+                .try_for_each(|(ordinal, member)| self.keep_at(PathStep::Ordinal(ordinal), &member, enclosing)),
+        }
+    }
+
+    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
+        self.path.push(step);
+        self.keep(value, enclosing)?;
+        self.path.pop();
+        Ok(())
+    }
+
+    fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: Marking) -> usize {
+        self.open.push(Unit { kind, type_name, uuid, marking, attributes: Vec::new() });
+        self.open.len() - 1
+    }
+
+    fn put(&mut self, unit: usize, value: String) -> Result<(), ParseError> {
+        let Some(unit) = self.open.get_mut(unit) else { return Ok(()) };
+        unit.attributes.push(Attribute { path: self.path.clone(), value });
+        self.paths += path_bytes(&self.path);
+        let is_overfull = unit.attributes.len() > UNIT_ATTRIBUTES_MAX
+            || self.open.len() > OPEN_UNITS_MAX
+            || self.paths - self.flushed > OPEN_PATHS_BYTES_MAX
+            || self.paths > OBJECT_PATHS_BYTES_MAX;
+        if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
+    }
+
+    /// Leaves a member. On returning to the container, flushes the completed units.
+    fn leave(&mut self, enclosing: EnclosingUnit<'_>) {
+        self.path.pop();
+        if enclosing.unit == 0 {
+            self.flush();
+        }
+    }
+
+    fn flush(&mut self) {
+        self.done.extend(self.open.drain(1..).filter(|unit| !unit.attributes.is_empty()));
+        self.flushed = self.paths;
+    }
+}
+
+fn merged(own: &Marking, enclosing: &Marking) -> Result<Marking, ParseError> {
+    let marking = own.merge(enclosing);
+    if marking != *own {
+        marking.check_limits()?;
+    }
+    Ok(marking)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,49 @@
+//! Shared code for reading and writing handling labels. See [`crate::labels`] for the rules and the public API.
+
+mod conditions;
+mod iep_terms;
+mod label;
+mod stated;
+mod stated_pap;
+mod written;
+
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
+
+pub(crate) use conditions::condition_tags;
+pub(crate) use iep_terms::LIMITS;
+pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
+pub(crate) use stated::{LabelCollector, StatedHandling, is_restriction, printable, read_term};
+pub use stated_pap::states_pap_amber;
+pub use written::{MarkingPart, WrittenLabels};
+pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
+
+use crate::values::warning::Warning;
+
+/// Handling rules that restrict nothing, as a base for a single restriction.
+pub(crate) fn no_limits() -> HandlingRules {
+    HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) }
+}
+
+/// How the labels of one document were read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MarkedDocument {
+    /// The format: `MISP`, `STIX`, `CSAF`, `IntelMQ` or `IEP`.
+    pub format: &'static str,
+    /// The document's type and id. It never includes content.
+    pub name: String,
+    /// The document's marking. `None` for a STIX bundle or a list of IntelMQ events, where only elements have markings.
+    pub marking: Option<Marking>,
+    /// Everything inside that can have a marking of its own, in document order.
+    pub elements: Vec<MarkedElement>,
+    /// Warnings for the publisher, in document order.
+    pub warnings: Vec<Warning>,
+}
+
+/// An element of a document and its effective marking.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MarkedElement {
+    /// The element's type and id. It never includes content.
+    pub name: String,
+    /// The strictest of its own labels and those around it.
+    pub marking: Marking,
+}

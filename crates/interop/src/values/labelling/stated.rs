@@ -1,0 +1,290 @@
+//! Combines the handling labels of an element and its ancestors into a marking.
+//!
+//! The default for unlabelled elements applies only if no ancestor states a TLP, so it never overrides a stated one.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::GroupId;
+use cresset_protocol::limits::MARKING_TEXT_BYTES_MAX;
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
+
+use crate::values::labelling::conditions::UsageCondition;
+use crate::values::labelling::iep_terms::{LIMITS, pap_of};
+use crate::values::labelling::label::Label;
+use crate::values::warning::Warning;
+
+/// Handling data as stated, defaults not filled in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StatedHandling {
+    pub(crate) tlp: Option<Tlp>,
+    /// A minimum TLP that does not count as a label. It comes from MISP's distribution, or a level mentioned in text.
+    pub(crate) floor: Option<Tlp>,
+    pub(crate) pap: Option<Pap>,
+    pub(crate) groups: Option<BTreeSet<GroupId>>,
+    pub(crate) held: Option<HeldReason>,
+    pub(crate) classifications: BTreeSet<&'static str>,
+    pub(crate) strip_attribution: bool,
+    pub(crate) exercise: bool,
+    pub(crate) role: Option<IdentifierRole>,
+    pub(crate) terms: BTreeSet<String>,
+    /// Conditions of use that machine tags state, merged.
+    pub(crate) conditions: Option<Marking>,
+}
+
+impl StatedHandling {
+    /// The handling for an unreadable label: held for review.
+    pub(crate) fn held() -> Self {
+        Self { held: Some(HeldReason::UnknownLabel), ..Self::default() }
+    }
+
+    pub(crate) fn of_tag(tag: &str) -> Self {
+        let mut warnings = Vec::new();
+        let mut reading = LabelCollector::new("tag", &mut warnings);
+        reading.tag(tag);
+        reading.finish()
+    }
+
+    /// Limits the element to this hub's own organisation, so that it is never released.
+    pub(crate) fn own_organisation_only(self) -> Self {
+        self.limited_to(BTreeSet::new())
+    }
+
+    /// Further restricts recipients to members of these groups.
+    pub(crate) fn limited_to(self, groups: BTreeSet<GroupId>) -> Self {
+        self.and(&Self { groups: Some(groups), ..Self::default() })
+    }
+
+    /// Merges two sets of labels, taking the stricter value of each property.
+    pub(crate) fn and(&self, other: &Self) -> Self {
+        // Only groups that both sides allow remain. `None` means no limit.
+        let groups = match (&self.groups, &other.groups) {
+            (Some(one), Some(other)) => Some(one & other),
+            (one, other) => one.clone().or_else(|| other.clone()),
+        };
+        let conditions = match (&self.conditions, &other.conditions) {
+            (Some(one), Some(other)) => Some(one.merge(other)),
+            (one, other) => one.clone().or_else(|| other.clone()),
+        };
+
+        // Stricter values sort higher, and any stated value above `None`.
+        let mut merged = Self {
+            tlp: self.tlp.max(other.tlp),
+            floor: self.floor.max(other.floor),
+            pap: self.pap.max(other.pap),
+            groups,
+            held: self.held.max(other.held),
+            classifications: &self.classifications | &other.classifications,
+            strip_attribution: self.strip_attribution || other.strip_attribution,
+            exercise: self.exercise || other.exercise,
+            role: self.role.max(other.role),
+            terms: self.terms.clone(),
+            conditions,
+        };
+
+        // Add the terms one by one, so that their number stays limited.
+        for term in &other.terms {
+            merged.add_term(term);
+        }
+        merged
+    }
+
+    /// Adds terms of use in the source's words.
+    pub(crate) fn add_term(&mut self, text: &str) {
+        let term = shortened(text);
+        let fits = self.terms.len() < TERMS_MAX || self.terms.contains(&term);
+        self.terms.insert(if fits { term } else { FURTHER_TERMS.to_owned() });
+    }
+
+    /// Fills in the defaults and returns the effective marking. Fails if that exceeds a size limit.
+    pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
+        let base = match (self.held, self.tlp, self.floor) {
+            (Some(reason), ..) => HandlingRules::held(reason),
+            (None, Some(tlp), floor) => HandlingRules::new(tlp.max(floor.unwrap_or(tlp))),
+            // Mark it as labelled, so that a default TLP agreed for the source cannot override the floor.
+            (None, None, Some(floor)) if floor >= Tlp::Amber => HandlingRules::new(floor.max(Tlp::AmberStrict)),
+            (None, None, _) => HandlingRules::unlabelled(),
+        };
+
+        let marking = Marking::stated(HandlingRules {
+            pap: self.pap.unwrap_or(base.pap),
+            groups: self.groups.clone(),
+            classifications: self.classifications.iter().copied().map(str::to_owned).collect(),
+            strip_attribution: self.strip_attribution,
+            exercise: self.exercise,
+            identifier_role: self.role,
+            licences: self.terms.clone(),
+            ..base
+        })?;
+
+        let Some(conditions) = &self.conditions else { return Ok(marking) };
+        let merged = marking.merge(conditions);
+        merged.check_limits()?;
+        Ok(merged)
+    }
+}
+
+/// Maximum terms of use kept. Every element gets a copy, so more would let a small document exhaust memory.
+const TERMS_MAX: usize = 8;
+const FURTHER_TERMS: &str = "further terms in the document";
+
+/// Truncates text to a marking's limit, with an ellipsis.
+fn shortened(text: &str) -> String {
+    const MARK: &str = "…";
+    if text.len() <= MARKING_TEXT_BYTES_MAX {
+        return text.to_owned();
+    }
+    let (kept, _) = text.split_at(text.floor_char_boundary(MARKING_TEXT_BYTES_MAX - MARK.len()));
+    format!("{kept}{MARK}")
+}
+
+/// Accumulates the labels of one element, and warnings about them.
+pub(crate) struct LabelCollector<'r> {
+    place: &'r str,
+    warnings: &'r mut Vec<Warning>,
+    stated: StatedHandling,
+    tlps: BTreeSet<Tlp>,
+    paps: BTreeSet<Pap>,
+}
+
+impl<'r> LabelCollector<'r> {
+    /// `place` names the element in warnings.
+    pub(crate) fn new(place: &'r str, warnings: &'r mut Vec<Warning>) -> Self {
+        Self { place, warnings, stated: StatedHandling::default(), tlps: BTreeSet::new(), paps: BTreeSet::new() }
+    }
+
+    /// Applies one label to the element, and warns where its author may not expect the effect. `written` is its
+    /// original text.
+    pub(crate) fn label(&mut self, label: Label<'_>, written: &str) {
+        match label {
+            Label::Tlp(tlp) => self.add(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
+            Label::AtLeast(floor) => {
+                self.stated.floor = self.stated.floor.max(Some(floor));
+                if floor >= Tlp::Amber {
+                    self.warn(Warning::ColourInTag { label: printable(written), place: self.place.to_owned(), floor });
+                }
+            }
+            Label::NoSync => self.add(&StatedHandling::default().own_organisation_only()),
+            Label::Pap(pap) => self.add(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
+
+            // Fail safe: an unknown PAP counts as RED, and unreadable or classified labels hold the element for
+            // review.
+            Label::UnknownPap => {
+                self.add(&StatedHandling { pap: Some(Pap::Red), ..StatedHandling::default() });
+                self.warn(Warning::UnknownPap { label: printable(written), place: self.place.to_owned() });
+            }
+            Label::Held(reason) => {
+                self.add(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
+                self.warn(Warning::HeldLabel { label: printable(written), place: self.place.to_owned() });
+            }
+            Label::Classified(scheme) => {
+                let held = Some(HeldReason::Classified);
+                self.add(&StatedHandling { held, classifications: [scheme].into(), ..StatedHandling::default() });
+            }
+
+            Label::ChathamHouse => self.stated.strip_attribution = true,
+            Label::Exercise => self.stated.exercise = true,
+            Label::Iep { field, value } => read_term(self, field, value),
+
+            // Any other tag may still be a condition of use, such as an embargo.
+            Label::Other => self.condition(written),
+        }
+    }
+
+    fn condition(&mut self, tag: &str) {
+        match UsageCondition::of_tag(tag) {
+            UsageCondition::None => {}
+            // Once a limit is exceeded the document will be rejected, so stop accumulating.
+            UsageCondition::Stated(_)
+                if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
+            UsageCondition::Stated(marking) => {
+                self.add(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() })
+            }
+            UsageCondition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
+        }
+    }
+
+    /// Adds a tag's label, and any other restriction that the tag mentions.
+    pub(crate) fn tag(&mut self, name: &str) {
+        let label = Label::of_tag(name);
+        self.label(label, name);
+        let is_fully_read = matches!(
+            label,
+            Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Held(_) | Label::Iep { field: "tlp", .. }
+        );
+        if !is_fully_read {
+            self.mentions(name);
+        }
+    }
+
+    /// Adds the restrictions that a text mentions. This never relaxes the marking.
+    pub(crate) fn mentions(&mut self, text: &str) {
+        Label::mentioned_in(text).into_iter().for_each(|label| self.label(label, text));
+    }
+
+    /// Adds a text as a label if it is one, and otherwise as terms of use.
+    pub(crate) fn text(&mut self, text: &str) {
+        match Label::of_text(text) {
+            Label::Other => self.stated.add_term(text),
+            label => self.label(label, text),
+        }
+    }
+
+    pub(crate) fn add(&mut self, other: &StatedHandling) {
+        self.tlps.extend(other.tlp);
+        self.paps.extend(other.pap);
+        self.stated = self.stated.and(other);
+    }
+
+    /// Holds the element for review, because a malformed label field could mean anything.
+    pub(crate) fn malformed(&mut self, field: &'static str) {
+        self.add(&StatedHandling::held());
+        self.warn(Warning::MalformedLabels { field, place: self.place.to_owned() });
+    }
+
+    pub(crate) fn warn(&mut self, warning: Warning) {
+        self.warnings.push(warning);
+    }
+
+    /// Returns the element's own labels, and warns if they conflict.
+    pub(crate) fn finish(self) -> StatedHandling {
+        for (scheme, count) in [("TLP", self.tlps.len()), ("PAP", self.paps.len())] {
+            if count > 1 {
+                self.warnings.push(Warning::SeveralLabels { scheme, place: self.place.to_owned() });
+            }
+        }
+        self.stated
+    }
+}
+
+/// Whether a tag is more restrictive than TLP:GREEN.
+pub(crate) fn is_restriction(tag: &str) -> bool {
+    let stated = StatedHandling::of_tag(tag);
+    stated.tlp.max(stated.floor) > Some(Tlp::Green)
+        || stated.held.is_some()
+        || stated.groups.is_some()
+        || stated.conditions.is_some()
+}
+
+/// Truncates and escapes untrusted text for display in a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().take(80).flat_map(char::escape_default).collect()
+}
+
+/// Adds one IEP term to `reading`.
+pub(crate) fn read_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
+    let label = match (field, value) {
+        ("tlp", colour) => Label::of_colour(colour),
+        ("permitted_actions", actions) => pap_of(actions).map_or(Label::Held(HeldReason::UnknownLabel), Label::Pap),
+        ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
+        ("attribution" | "provider_attribution", "must") => return reading.text("name the provider"),
+        ("affected_party_notifications", "must-not") => return reading.text("do not notify affected parties"),
+        ("unmodified_resale", "must-not") => return reading.text("do not resell unmodified"),
+        ("encrypt_in_transit", "must") => return reading.text("encrypt in transit"),
+        ("iep_version", "2.0" | "2") => Label::Other,
+        ("iep_version", _) => Label::Held(HeldReason::UnknownLabel),
+        (limit, "may") if LIMITS.contains(&limit) => Label::Other,
+        (limit, _) if LIMITS.contains(&limit) => Label::Held(HeldReason::UnknownLabel),
+        _ => Label::Other,
+    };
+    reading.label(label, value);
+}

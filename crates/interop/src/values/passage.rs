@@ -1,0 +1,237 @@
+//! Passages: the texts of a unit that full-text search covers, each with its kind.
+//!
+//! Field roles identify titles, tags, descriptions and names; the unit's type says whether a name is an actor's or a product's.
+//! Removing fields must never add words or topics, because the index is built from the whole unit.
+
+mod kind;
+mod rule;
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+
+use crate::values::fields::{by_key, text};
+use crate::values::json::keys;
+
+pub use self::PassageKind as Place; // former name
+pub use kind::{Passage, PassageKind, TopicKind};
+
+/// Longest id of a technique. `T1059.001` has nine bytes.
+const TECHNIQUE_ID_BYTES_MAX: usize = 16;
+
+/// Caches lookups of a unit's other fields, since a unit can have a long list of texts that need them.
+#[derive(Default)]
+struct SiblingFields<'u> {
+    galaxy: OnceCell<Option<TopicKind>>,
+    has_category: OnceCell<bool>,
+    converted: OnceCell<Option<PassageKind>>,
+    technique_id: OnceCell<Option<Cow<'u, str>>>,
+}
+
+/// The passages of a unit, in the order of its fields. A deleted element has none.
+pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
+    let mut found = Vec::new();
+    let siblings = SiblingFields::default();
+
+    for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
+        let key = keys(field).next_back().unwrap_or_default();
+        // Skip the most common fields early, because looking up their roles would dominate the cost.
+        let has_no_text = field.value == "\"\"" || field.value.starts_with(['t', 'f', 'n', '[', '{']);
+        if has_no_text || matches!(key, "uuid" | "type" | "category" | "timestamp" | "distribution") {
+            continue;
+        }
+
+        let roles = schema.roles(unit, field);
+        if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
+            // A body that is not prose is the source of a detection rule, of which only the metadata is searched.
+            if let Some(source) = text(field) {
+                found.extend(rule::passages(&unit.type_name, &source));
+            }
+        } else if let Some(place) = place_of(unit, &siblings, field, key, roles)
+            && let Some(text) = text(field)
+        {
+            found.push(Passage { place, text: with_id(unit, &siblings, place, text) });
+        }
+    }
+
+    if !found.is_empty() && !matches!(unit.kind, UnitKind::Container | UnitKind::Tag) && schema.is_deleted(unit) {
+        found.clear();
+    }
+    found
+}
+
+/// The topic kind of a MISP galaxy's clusters. Galaxies made from STIX have names that end in the STIX type.
+pub fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
+    let ends_with = |ends: &[&str]| ends.iter().any(|end| galaxy.ends_with(end));
+    Some(match galaxy {
+        "android" | "backdoor" | "banker" | "botnet" | "cryptominers" | "exploit-kit" | "malpedia" | "ransomware"
+        | "rat" | "stalkerware" | "stealer" | "tds" | "wiper" | "mitre-ics-software" | "tidal-software" => {
+            TopicKind::Malware
+        }
+        "mitre-ics-groups" | "tidal-groups" => TopicKind::Actor,
+        _ if ends_with(&["threat-actor", "intrusion-set", "activity-group"]) => TopicKind::Actor,
+        _ if ends_with(&["malware", "tool"]) => TopicKind::Malware,
+        _ if ends_with(&["campaign", "campaigns"]) => TopicKind::Campaign,
+        _ if ends_with(&["attack-pattern", "techniques"]) => TopicKind::Technique,
+        _ if ends_with(&["vulnerability"]) => TopicKind::Vulnerability,
+        _ => return None,
+    })
+}
+
+/// Decides which kind of passage a field is, by its roles or else by its last `key`. `None` if full-text search
+/// skips it.
+fn place_of(
+    unit: &Unit,
+    siblings: &SiblingFields<'_>,
+    field: &Attribute,
+    key: &str,
+    roles: FieldRoles,
+) -> Option<PassageKind> {
+    let has_role = |role| roles.has(role);
+    if has_role(FieldRoles::TITLE) {
+        return Some(PassageKind::Title);
+    }
+    if has_role(FieldRoles::LABEL) {
+        return Some(PassageKind::Tag);
+    }
+    if has_role(FieldRoles::VALUE) {
+        return place_of_value(unit, siblings, field, roles);
+    }
+
+    // A field with all removable roles, including `TIME`, is of unknown content, such as a feed's raw field.
+    let is_prose = has_role(FieldRoles::PROSE) && has_role(FieldRoles::FREE_TEXT) && !has_role(FieldRoles::TIME);
+    let is_creator = has_role(FieldRoles::ATTRIBUTION) && has_role(FieldRoles::PUBLIC);
+    let is_of_stix_object = || unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]);
+
+    match key {
+        // A rule's values are covered by value search.
+        "mentions" => None,
+        _ if is_prose || has_role(FieldRoles::COMMENT) => Some(PassageKind::Description),
+
+        // Names in STIX and MISP. The type of their element says what they name.
+        "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
+        "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
+        "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
+            let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(by_key(unit, "type")?)?));
+            Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
+        }
+
+        // MISP attributes that were exported to STIX.
+        "x_misp_value" => place_of_converted(unit, siblings),
+        "x_misp_comment" => Some(PassageKind::Description),
+
+        // Fields of IntelMQ, CSAF and catalogues such as ATT&CK.
+        "malware.name" => Some(PassageKind::Topic(TopicKind::Malware)),
+        "classification.type" | "classification.identifier" | "extra.tags" => Some(PassageKind::Tag),
+        "model_numbers" | "skus" => Some(PassageKind::Topic(TopicKind::Product)),
+        "synonyms" | "x_mitre_aliases" | "external_id" => Some(PassageKind::Name),
+
+        _ if has_role(FieldRoles::NAME) && !has_role(FieldRoles::PROSE) && !is_creator => Some(PassageKind::Name),
+        _ => None,
+    }
+}
+
+/// Only names and free text are passages. Addresses, hashes and the like are covered by value search.
+fn place_of_value(
+    unit: &Unit,
+    siblings: &SiblingFields<'_>,
+    field: &Attribute,
+    roles: FieldRoles,
+) -> Option<PassageKind> {
+    // An advisory repeats a product for each version and build.
+    let has_category = || *siblings.has_category.get_or_init(|| by_key(unit, "category").and_then(text).is_some());
+    let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
+    let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
+
+    if let Some(kind) = kind_of_attribute(&unit.type_name) {
+        return Some(PassageKind::Topic(kind));
+    }
+    Some(match unit.type_name.as_str() {
+        "product" if is_listed_product() => PassageKind::Topic(TopicKind::Product),
+        "product" | "vendor" | "advisory-id" | "campaign-id" => PassageKind::Name,
+        _ if roles.has(FieldRoles::FREE_TEXT) || has_space() => PassageKind::Description,
+        _ => return None,
+    })
+}
+
+/// The topic kind of a type of MISP attribute.
+fn kind_of_attribute(type_name: &str) -> Option<TopicKind> {
+    Some(match type_name {
+        "threat-actor" => TopicKind::Actor,
+        "malware-type" => TopicKind::Malware,
+        "campaign-name" => TopicKind::Campaign,
+        "vulnerability" => TopicKind::Vulnerability,
+        "cpe" => TopicKind::Product,
+        _ => return None,
+    })
+}
+
+/// MISP exports an attribute that STIX has no type for as a custom object. Older versions put its type into the object's type.
+fn place_of_converted(unit: &Unit, siblings: &SiblingFields<'_>) -> Option<PassageKind> {
+    *siblings.converted.get_or_init(|| {
+        let stated = by_key(unit, "x_misp_type").and_then(text);
+        match stated.as_deref().or(unit.type_name.strip_prefix("x-misp-object-"))? {
+            "text" | "comment" | "other" => Some(PassageKind::Description),
+            "campaign-id" => Some(PassageKind::Name),
+            type_name => kind_of_attribute(type_name).map(PassageKind::Topic),
+        }
+    })
+}
+
+fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<PassageKind> {
+    Some(match type_name {
+        "threat-actor" | "intrusion-set" => PassageKind::Topic(TopicKind::Actor),
+        "malware" | "tool" => PassageKind::Topic(TopicKind::Malware),
+        "campaign" => PassageKind::Topic(TopicKind::Campaign),
+        "attack-pattern" => PassageKind::Topic(TopicKind::Technique),
+        "vulnerability" => PassageKind::Topic(TopicKind::Vulnerability),
+        "software" => PassageKind::Topic(TopicKind::Product),
+        "course-of-action" | "location" => PassageKind::Name,
+        _ if roles.has(FieldRoles::NAME) => PassageKind::Name,
+        _ => return None,
+    })
+}
+
+/// Appends a technique's id to its name, since STIX stores them separately.
+fn with_id<'u>(unit: &'u Unit, siblings: &SiblingFields<'u>, place: PassageKind, name: Cow<'u, str>) -> Cow<'u, str> {
+    if place != PassageKind::Topic(TopicKind::Technique) {
+        return name;
+    }
+    let id = siblings.technique_id.get_or_init(|| {
+        let ids = unit.attributes.iter().filter(|field| keys(field).next_back() == Some("external_id"));
+        ids.filter_map(text).find(|id| id.starts_with('T') && id.len() <= TECHNIQUE_ID_BYTES_MAX)
+    });
+    match id.as_deref() {
+        Some(id) if !name.contains(id) => format!("{name} - {id}").into(),
+        _ => name,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::cti::PathStep;
+    use cresset_protocol::object::marking::{Marking, Tlp};
+    use cresset_protocol::object::schema::MispSchema;
+    use cresset_test_support::growth::assert_linear;
+
+    use super::*;
+
+    #[test]
+    fn a_long_list_in_the_place_of_a_name_costs_linear_time() {
+        let field = |key: &str, ordinal: u32, value: &str| Attribute {
+            path: vec![PathStep::Key("GalaxyCluster".into()), PathStep::Key(key.into()), PathStep::Ordinal(ordinal)],
+            value: format!("\"{value}\""),
+        };
+        assert_linear("names of a cluster", 16_384, |size| {
+            let mut attributes = Vec::from_iter((0..).take(size).map(|ordinal| field("value", ordinal, "Phishing")));
+            attributes.extend([field("type", 0, "mitre-attack-pattern"), field("external_id", 0, "T1566")]);
+            let type_name = "GalaxyCluster".to_owned();
+            let marking = Marking::new(Tlp::Green);
+            let unit = Unit { kind: UnitKind::Other, type_name, uuid: None, marking, attributes };
+            let found = passages(&MispSchema, &unit);
+            assert_eq!(found.iter().filter(|passage| passage.text == "Phishing - T1566").count(), size);
+        });
+    }
+}
