@@ -15,7 +15,7 @@ use cresset_tasks::JoinSetExt;
 use futures::future::{BoxFuture, ready};
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt, stream};
 use libp2p::Stream;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use crate::behaviour::ATTACHMENTS_PROTOCOL;
@@ -93,34 +93,48 @@ impl NetworkHandle {
     pub async fn serve_attachments(&self, source: Arc<dyn AttachmentSource>) {
         let Ok(mut incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
-        let mut places = BTreeMap::<HubId, Arc<Semaphore>>::new();
+        let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+
         while let Some((peer, mut stream)) = incoming.next().await {
+            // Reap finished tasks, so that the set does not grow.
             while running.try_join_next().is_some() {}
-            // Dropping a stream resets it.
-            let Some(hub) = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub) else {
-                continue;
-            };
+
+            // A stream that is skipped here is dropped, which resets it.
+            let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
             if !self.rate_limits.allow(hub, RateLimitedResource::Streams, 1) {
                 continue;
             }
-            let of_hub = places.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
-            let place = of_hub.clone().try_acquire_owned();
+
+            let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
+            let slot = hub_slots.clone().try_acquire_owned().ok();
+
             let source = source.clone();
             let limits = self.rate_limits.clone();
             running.spawn_boxed(async move {
-                let serving = async {
-                    let Ok(place) = place else { return refuse(&mut stream, RequestRejection::Busy).await };
-                    let last = answer_all(source, &limits, hub, &mut stream).await?;
-                    drop(place);
-                    frame::write(&mut stream, &last).await?;
-                    stream.close().await.map_err(FrameError::Io)
-                };
+                let serving = serve_stream(source, &limits, hub, slot, &mut stream);
                 if let Ok(Err(error)) = tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
                     tracing::debug!(%hub, %error, "a stream of attachments ended early");
                 }
             });
         }
     }
+}
+
+/// Serves one stream to its end, or refuses it if the hub has no free `slot`.
+async fn serve_stream(
+    source: Arc<dyn AttachmentSource>,
+    limits: &RateLimits,
+    hub: HubId,
+    slot: Option<OwnedSemaphorePermit>,
+    stream: &mut Stream,
+) -> Result<(), FrameError> {
+    let Some(slot) = slot else { return refuse(stream, RequestRejection::Busy).await };
+    let final_frame = answer_all(source, limits, hub, stream).await?;
+
+    // Free the slot first: the peer may open its next stream as soon as it sees the final frame.
+    drop(slot);
+    frame::write(stream, &final_frame).await?;
+    stream.close().await.map_err(FrameError::Io)
 }
 
 /// Serves requests and returns the stream's final frame. Reads ahead across requests to hide disk latency.
@@ -135,6 +149,7 @@ async fn answer_all(
     let requests = stream::unfold(reader, move |mut reader| async move {
         Some((stream::iter(next_answers(source, limits, hub, &mut reader).await), reader))
     });
+
     let mut answers = requests.flatten().buffered(READ_AHEAD).boxed();
     loop {
         match answers.next().await.unwrap_or(Break(Ok(Frame::End))) {
@@ -151,27 +166,50 @@ async fn next_answers(
     hub: HubId,
     reader: &mut (impl AsyncRead + Unpin),
 ) -> Vec<BoxFuture<'static, PieceOrEnd>> {
-    let end = |end| vec![ready(Break(end)).boxed()];
     let payload = match frame::read(reader).await {
         Ok(Frame::Data(payload)) => payload,
-        other => return end(other.map(|_| Frame::End)),
+        Ok(Frame::End | Frame::Refused(_)) => return end_stream(Ok(Frame::End)),
+        Err(error) => return end_stream(Err(error)),
     };
-    let request = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX).ok();
-    let Some((object, pieces)) = request.and_then(|request| Some((request.object, pieces(&request)?))) else {
-        return end(Ok(Frame::Refused(RequestRejection::Invalid)));
+
+    let Ok(request) = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX) else {
+        return end_stream(Ok(Frame::Refused(RequestRejection::Invalid)));
+    };
+    let Some(requested_pieces) = pieces(&request) else {
+        return end_stream(Ok(Frame::Refused(RequestRejection::Invalid)));
     };
     if !limits.allow(hub, RateLimitedResource::AttachmentRequests, 1) {
-        return end(Ok(Frame::Refused(RequestRejection::Busy)));
+        return end_stream(Ok(Frame::Refused(RequestRejection::Busy)));
     }
-    let answer = |read: Result<Bytes, RequestRejection>| {
-        read.map_or_else(|refusal| Break(Ok(Frame::Refused(refusal))), Continue)
-    };
-    pieces.into_iter().map(|piece| source.clone().piece(hub, object, piece).map(answer).boxed()).collect()
+
+    // The caller polls only a few of these at once, which bounds the pieces in memory.
+    let mut responses = Vec::new();
+    for piece in requested_pieces {
+        let reading = source.clone().piece(hub, request.object, piece);
+        responses.push(reading.map(to_response).boxed());
+    }
+    responses
+}
+
+/// A single response that ends the stream with this frame or error.
+fn end_stream(end: Result<Frame, FrameError>) -> Vec<BoxFuture<'static, PieceOrEnd>> {
+    vec![ready(Break(end)).boxed()]
+}
+
+fn to_response(piece: Result<Bytes, RequestRejection>) -> PieceOrEnd {
+    match piece {
+        Ok(bytes) => Continue(bytes),
+        Err(rejection) => Break(Ok(Frame::Refused(rejection))),
+    }
 }
 
 /// The requested pieces, or `None` if the request is invalid.
 pub(crate) fn pieces(request: &AttachmentRequest) -> Option<Vec<AttachmentPiece>> {
     let Some(ChunkRange { first, count }) = request.chunks else { return Some(vec![AttachmentPiece::Digests]) };
-    let end = first.checked_add(count).filter(|_| (1..=CHUNKS_PER_REQUEST_MAX).contains(&count))?;
+    if !(1..=CHUNKS_PER_REQUEST_MAX).contains(&count) {
+        return None;
+    }
+
+    let end = first.checked_add(count)?;
     Some((first..end).map(AttachmentPiece::Chunk).collect())
 }

@@ -58,34 +58,38 @@ pub(crate) struct Full {
 }
 
 impl Behaviour {
+    /// Sets up all protocols. `sessions` and `membership` decide which connections get more than roster sync and
+    /// ping.
     pub(crate) fn new(
         consortium: &ConsortiumId,
         sessions: CompletedHellos,
         membership: MembershipReader,
     ) -> Result<Self, NetworkError> {
-        let config = || {
-            request_response::Config::default()
-                .with_request_timeout(REQUEST_TIMEOUT)
-                .with_max_concurrent_streams(STREAMS_PER_PEER_MAX)
-        };
-        let full = Full {
-            gossip: gossip::behaviour(consortium)?,
-            log: request_response::Behaviour::with_codec(
-                CborCodec::new(LOG_REQUEST_BYTES_MAX, FRAME_BYTES_MAX),
-                [(LOG_PROTOCOL, ProtocolSupport::Full)],
-                config(),
-            ),
-            streams: libp2p_stream::Behaviour::new(),
-        };
+        let request_config = request_response::Config::default()
+            .with_request_timeout(REQUEST_TIMEOUT)
+            .with_max_concurrent_streams(STREAMS_PER_PEER_MAX);
+
+        // These carry intelligence, so a limited session (a suspended hub, for example) must not reach them.
+        let gossip = gossip::behaviour(consortium)?;
+        let log = request_response::Behaviour::with_codec(
+            CborCodec::new(LOG_REQUEST_BYTES_MAX, FRAME_BYTES_MAX),
+            [(LOG_PROTOCOL, ProtocolSupport::Full)],
+            request_config.clone(),
+        );
+        let full = Full { gossip, log, streams: libp2p_stream::Behaviour::new() };
+
+        // Every session may exchange rosters, so that a hub can learn that its status has changed.
+        let roster = request_response::Behaviour::with_codec(
+            CborCodec::new(ROSTER_FRAME_BYTES_MAX, ROSTER_FRAME_BYTES_MAX),
+            [(ROSTER_PROTOCOL, ProtocolSupport::Full)],
+            request_config,
+        );
+
         Ok(Self {
             limits: connection_limits::Behaviour::new(limits()),
             allowed: allow_block_list::Behaviour::default(),
             ping: ping::Behaviour::new(ping::Config::new().with_interval(PING_INTERVAL)),
-            roster: request_response::Behaviour::with_codec(
-                CborCodec::new(ROSTER_FRAME_BYTES_MAX, ROSTER_FRAME_BYTES_MAX),
-                [(ROSTER_PROTOCOL, ProtocolSupport::Full)],
-                config(),
-            ),
+            roster,
             full: FullSessionsOnly::new(full, sessions, membership),
         })
     }
@@ -93,12 +97,12 @@ impl Behaviour {
 
 fn limits() -> ConnectionLimits {
     let established = CONNECTIONS_PER_PEER_MAX * HUBS_MAX as u32;
-    let places = HANDSHAKES_CONCURRENT_MAX as u32;
+    let handshake_slots = HANDSHAKES_CONCURRENT_MAX as u32;
     ConnectionLimits::default()
         // Most pending connections only wait for a ClientHello, which is cheap. Silent senders must not lock others out.
-        .with_max_pending_incoming(Some(8 * places))
+        .with_max_pending_incoming(Some(8 * handshake_slots))
         // Running handshakes plus the same number waiting for a slot.
-        .with_max_pending_outgoing(Some(2 * places))
+        .with_max_pending_outgoing(Some(2 * handshake_slots))
         .with_max_established(Some(established))
         .with_max_established_per_peer(Some(CONNECTIONS_PER_PEER_MAX))
 }

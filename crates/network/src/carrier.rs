@@ -42,18 +42,23 @@ pub(crate) async fn connect(network: &NetworkHandle, carrier: HubId, to: HubId) 
         frame::write_message(&mut stream, &to).await?;
         confirmed(stream, to).await
     };
-    timeout(CONNECT_TIMEOUT, opening).await.unwrap_or(Err(RequestError::TimedOut)).map_err(|error| {
-        io::Error::other(match error {
-            RequestError::Refused(RequestRejection::NotFound) => "the hub is not connected to it",
-            RequestError::Refused(RequestRejection::NotAllowed) => {
-                "the hub refuses carriers, or runs a release before 0.4.0"
-            }
-            RequestError::Refused(RequestRejection::Invalid) => "its role has not reached every hub's roster",
-            RequestError::Refused(RequestRejection::Busy) => "it carries too many sessions",
-            RequestError::Unsupported => "it runs a release before 0.4.0",
-            _ => "it did not open a circuit",
-        })
-    })
+
+    let outcome = timeout(CONNECT_TIMEOUT, opening).await.unwrap_or(Err(RequestError::TimedOut));
+    outcome.map_err(|error| io::Error::other(describe_failure(&error)))
+}
+
+/// Tells an operator why the carrier ("it") opened no circuit to the target ("the hub").
+fn describe_failure(error: &RequestError) -> &'static str {
+    match error {
+        RequestError::Refused(RequestRejection::NotFound) => "the hub is not connected to it",
+        RequestError::Refused(RequestRejection::NotAllowed) => {
+            "the hub refuses carriers, or runs a release before 0.4.0"
+        }
+        RequestError::Refused(RequestRejection::Invalid) => "its role has not reached every hub's roster",
+        RequestError::Refused(RequestRejection::Busy) => "it carries too many sessions",
+        RequestError::Unsupported => "it runs a release before 0.4.0",
+        _ => "it did not open a circuit",
+    }
 }
 
 /// Waits for the confirmation that the stream leads to `to`. Only the handshake proves it.
@@ -65,7 +70,8 @@ async fn confirmed(mut stream: Stream, to: HubId) -> Result<Stream, RequestError
 /// The hub that opened a stream, if its session can bear a circuit and it is within its rate limit.
 fn admit(network: &NetworkHandle, peer: &PeerId, limit: RateLimitedResource) -> Option<HubId> {
     let hub = network.peers.by_peer(peer)?.hub;
-    (network.peers.is_full_and_direct(&hub) && network.rate_limits.allow(hub, limit, 1)).then_some(hub)
+    let is_allowed = network.peers.is_full_and_direct(&hub) && network.rate_limits.allow(hub, limit, 1);
+    if is_allowed { Some(hub) } else { None }
 }
 
 /// Passes the circuits that end at this hub to the transport.
@@ -78,12 +84,14 @@ pub(crate) async fn accept(
 ) {
     while let Some((peer, mut stream)) = incoming.next().await {
         let Some(carrier) = admit(&network, &peer, RateLimitedResource::Streams) else { continue };
+
         let may_carry = membership.borrow().may_carry(&carrier);
         // After any failure, dropping the stream resets it, and the other hub dials again.
         if !may_carry {
             let _ = timeout(CONFIRM_TIMEOUT, refuse(&mut stream, RequestRejection::Invalid)).await;
             continue;
         }
+
         let confirmed = timeout(CONFIRM_TIMEOUT, frame::write_message(&mut stream, &me)).await;
         if matches!(confirmed, Ok(Ok(()))) {
             let _ = transport.try_send((Tunnel::Carrier { carrier, to: me }, stream));
@@ -128,6 +136,7 @@ impl Carrier {
         let mut running = JoinSet::new();
         while let Some((peer, stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
+
             let Some(from) = admit(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
             let carrier = carrier.clone();
             running.spawn_boxed(async move {
@@ -138,6 +147,7 @@ impl Carrier {
         }
     }
 
+    /// Joins `source` to the hub that it asks for, and copies both directions until one of them ends.
     async fn serve(&self, from: HubId, mut source: Stream) -> Result<(), FrameError> {
         let to: HubId = frame::read_message(&mut source).await?;
         let (target, _slots) = match self.reach(from, to).await {
@@ -145,6 +155,7 @@ impl Carrier {
             Err(rejection) => return refuse(&mut source, rejection).await,
         };
         frame::write_message(&mut source, &to).await?;
+
         let (source_reader, source_writer) = source.split();
         let (target_reader, target_writer) = target.split();
         let Err(error) = tokio::select! {
@@ -154,6 +165,7 @@ impl Carrier {
         Err(FrameError::Io(error))
     }
 
+    /// Opens the second leg of a circuit. The permits count it against its limits until they are dropped.
     async fn reach(&self, from: HubId, to: HubId) -> Result<(Stream, [OwnedSemaphorePermit; 3]), RequestRejection> {
         if !self.has_role() || from == to {
             return Err(RequestRejection::Invalid);
@@ -161,11 +173,13 @@ impl Carrier {
         if !self.network.peers.is_full_and_direct(&to) {
             return Err(RequestRejection::NotFound);
         }
+
         let slots = [
             self.slot(CircuitLimit::Pair(from, to))?,
             self.slot(CircuitLimit::Hub(from))?,
             self.slot(CircuitLimit::Hub(to))?,
         ];
+
         let opening = async { confirmed(self.network.open(to, CARRIED_PROTOCOL).await?, to).await };
         match opening.await {
             Ok(stream) => Ok((stream, slots)),

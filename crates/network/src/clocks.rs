@@ -19,17 +19,20 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the offsets in the peer table current until the future is dropped.
 pub(crate) async fn compare(network: NetworkHandle, clock: Clock) {
-    let mut asked = BTreeMap::<HubId, Instant>::new();
+    let mut last_requests = BTreeMap::<HubId, Instant>::new();
     loop {
         tokio::time::sleep(TICK).await;
-        asked.retain(|hub, at| {
+
+        // A hub without an entry is due for a measurement.
+        last_requests.retain(|hub, requested_at| {
             let interval = if network.clock_offset(hub).is_some() { REFRESH_INTERVAL } else { RETRY_INTERVAL };
-            network.peers.get(hub).is_some() && at.elapsed() < interval
+            network.peers.get(hub).is_some() && requested_at.elapsed() < interval
         });
+
         let mut measurements = Vec::new();
         for peer in network.peers() {
-            if !peer.limited && !asked.contains_key(&peer.hub) {
-                asked.insert(peer.hub, Instant::now());
+            if !peer.limited && !last_requests.contains_key(&peer.hub) {
+                last_requests.insert(peer.hub, Instant::now());
                 measurements.push(measure(&network, &clock, peer.hub));
             }
         }
@@ -38,8 +41,8 @@ pub(crate) async fn compare(network: NetworkHandle, clock: Clock) {
 }
 
 async fn measure(network: &NetworkHandle, clock: &Clock, hub: HubId) {
-    if let Ok(Ok(theirs)) = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(network, hub)).await {
-        let offset = i64::try_from(theirs.0).unwrap_or(i64::MAX).saturating_sub_unsigned(clock().0);
+    if let Ok(Ok(peer_time)) = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(network, hub)).await {
+        let offset = i64::try_from(peer_time.0).unwrap_or(i64::MAX).saturating_sub_unsigned(clock().0);
         network.peers.update(hub, |details| details.clock_offset = Some(offset));
     }
 }

@@ -16,7 +16,7 @@ use crate::dialer::Dialer;
 use crate::peers::{DialAttempt, Peers};
 use crate::proxy::authority;
 use crate::routing::Routing;
-use crate::transport::{Clock, MembershipReader, Tunnel, peer_id};
+use crate::transport::{Clock, Membership, MembershipReader, Tunnel, peer_id};
 use crate::{NetworkParts, multiaddr, resolve};
 
 /// Causes logged for one hub between two sessions. The peer can influence their text.
@@ -64,6 +64,8 @@ impl Dialling {
     /// Begins the attempts that are due. A hub with only a carried session is still dialled, because a direct path is better.
     pub(crate) fn start_due(&mut self, now: Instant, direct: &BTreeSet<HubId>) {
         let membership = self.membership.borrow().clone();
+
+        // A new carrier is a new path, so the hubs that were unreachable are worth another try.
         let is_usable =
             |hub: &HubId| self.routing.use_carriers && membership.may_carry(hub) && self.peers.is_full_and_direct(hub);
         let carriers: BTreeSet<HubId> = direct.iter().copied().filter(is_usable).collect();
@@ -71,18 +73,24 @@ impl Dialling {
             self.schedule.reset_backoff(now);
         }
         self.carriers = carriers;
+
         for (hub, failures) in self.schedule.due(now, |hub| direct.contains(hub)) {
-            let dial = membership.hub(&hub).and_then(|member| {
-                // During a key rotation a hub has two TLS keys; failed dials alternate between them.
-                let key = member.tls_keys.get(failures as usize % member.tls_keys.len().max(1))?;
-                let endpoints = resolve::select(&member.endpoints, &self.networks);
-                Some(PendingDial { hub, peer: peer_id(key), endpoints, direct_failure: None })
-            });
-            match dial {
-                Some(dial) => drop(self.resolving.spawn(with_addresses(dial, self.routing.proxy.is_some()))),
-                None => self.schedule.failed(&hub, now),
-            }
+            let Some(dial) = self.prepare_dial(&membership, hub, failures) else {
+                self.schedule.failed(&hub, now);
+                continue;
+            };
+            self.resolving.spawn(with_addresses(dial, self.routing.proxy.is_some()));
         }
+    }
+
+    /// Picks the key and the endpoints for an attempt. `None` if the roster has no key for `hub`.
+    fn prepare_dial(&self, membership: &Membership, hub: HubId, failures: u32) -> Option<PendingDial> {
+        let member = membership.hub(&hub)?;
+
+        // During a key rotation a hub has two TLS keys; failed dials alternate between them.
+        let key = member.tls_keys.get(failures as usize % member.tls_keys.len().max(1))?;
+        let endpoints = resolve::select(&member.endpoints, &self.networks);
+        Some(PendingDial { hub, peer: peer_id(key), endpoints, direct_failure: None })
     }
 
     pub(crate) fn dial(&mut self, swarm: &mut Swarm<Behaviour>, dial: PendingDial, addresses: Vec<Multiaddr>) {
@@ -97,6 +105,7 @@ impl Dialling {
             options = options.override_dial_concurrency_factor(NonZeroU8::MIN);
         }
         let options = options.build();
+
         let connection = options.connection_id();
         self.running.insert(connection, dial);
         if let Err(error) = swarm.dial(options) {
@@ -104,15 +113,20 @@ impl Dialling {
         }
     }
 
+    /// Retries a failed direct dial through the carriers (hubs that forward for others). If no path is left,
+    /// records the failure and backs off.
     pub(crate) fn failed(&mut self, swarm: &mut Swarm<Behaviour>, connection: ConnectionId, error: &DialError) {
         let Some(mut dial) = self.running.remove(&connection) else { return };
         let hub = dial.hub;
         let Some(cause) = self.describe(&dial, error) else { return self.schedule.failed(&hub, Instant::now()) };
+
         let is_connected = self.peers.get(&hub).is_some();
         let carriers = self.carriers.iter().filter(|carrier| **carrier != hub);
         let circuits: Vec<Multiaddr> =
             carriers.map(|&carrier| Tunnel::Carrier { carrier, to: hub }.address()).collect();
+
         let cause = match &dial.direct_failure {
+            // This attempt was already the retry through carriers.
             Some(direct) => format!("{direct}; {cause}"),
             None if is_connected || circuits.is_empty() => cause,
             None => {
@@ -121,11 +135,14 @@ impl Dialling {
             }
         };
         self.schedule.failed(&hub, Instant::now());
+
+        // Dials repeat every few seconds, so each distinct cause is logged only once.
         let logged = self.logged.entry(hub).or_default();
         if !is_connected && logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.clone()) {
             let country = self.country(&hub);
             tracing::warn!(%hub, %country, address = %dial.address(), %cause, "cannot connect to a hub");
         }
+
         self.record(&dial, Some(cause));
     }
 
@@ -153,22 +170,29 @@ impl Dialling {
             DialError::WrongPeerId { .. } | DialError::LocalPeerId { .. } => {
                 "another hub, or another of its keys, answered"
             }
-            DialError::Transport(errors) => {
-                // Sorted, so that the order in which addresses fail does not make a new cause.
-                let mut causes = BTreeSet::new();
-                for (address, error) in errors {
-                    let prefix =
-                        Tunnel::carrier(address).map(|carrier| format!("carrier {}: ", self.country(&carrier)));
-                    // libp2p displays an I/O error as an empty string.
-                    causes.insert(match error {
-                        TransportError::Other(cause) => format!("{}{cause}", prefix.unwrap_or_default()),
-                        error => error.to_string(),
-                    });
-                }
-                return Some(Vec::from_iter(causes).join("; "));
-            }
+            DialError::Transport(errors) => return Some(self.describe_transport_errors(errors)),
         };
         Some(cause.to_owned())
+    }
+
+    /// Joins the distinct causes for which the addresses of one attempt failed.
+    fn describe_transport_errors(&self, errors: &[(Multiaddr, TransportError<std::io::Error>)]) -> String {
+        // Sorted, so that the order in which addresses fail does not make a new cause.
+        let mut causes = BTreeSet::new();
+        for (address, error) in errors {
+            let prefix = match Tunnel::carrier(address) {
+                Some(carrier) => format!("carrier {}: ", self.country(&carrier)),
+                None => String::new(),
+            };
+
+            // libp2p displays an I/O error as an empty string.
+            causes.insert(match error {
+                TransportError::Other(cause) => format!("{prefix}{cause}"),
+                error => error.to_string(),
+            });
+        }
+
+        Vec::from_iter(causes).join("; ")
     }
 
     fn country(&self, hub: &HubId) -> String {
@@ -186,7 +210,10 @@ impl PendingDial {
 /// Leaves names to the proxy, because a machine behind one often cannot resolve them.
 async fn with_addresses(dial: PendingDial, has_proxy: bool) -> (PendingDial, Vec<Multiaddr>) {
     let addresses = if has_proxy {
-        dial.endpoints.iter().map(|it| Tunnel::Proxy { host: it.host.clone(), port: it.port }.address()).collect()
+        dial.endpoints
+            .iter()
+            .map(|endpoint| Tunnel::Proxy { host: endpoint.host.clone(), port: endpoint.port }.address())
+            .collect()
     } else {
         resolve::resolve(&dial.endpoints).await.into_iter().map(multiaddr).collect()
     };

@@ -59,6 +59,7 @@ async fn read_payload<R: AsyncRead + Unpin>(stream: &mut R, kind: u8, length: us
     if payload.len() != length {
         return Err(FrameError::Io(io::ErrorKind::UnexpectedEof.into()));
     }
+
     match kind {
         KIND_END if payload.is_empty() => Ok(Frame::End),
         KIND_DATA => Ok(Frame::Data(payload)),
@@ -129,6 +130,7 @@ async fn put_payload<W: AsyncWrite + Unpin>(stream: &mut W, kind: u8, payload: &
     if payload.len() > FRAME_BYTES_MAX {
         return Err(FrameError::TooLarge { length: payload.len() });
     }
+
     let announced = (payload.len() as u32 + 1).to_be_bytes();
     let sending = async {
         stream.write_all(&announced).await?;
@@ -149,6 +151,7 @@ pub(crate) async fn read_bytes<R: AsyncRead + Unpin>(stream: &mut R, length: u64
             Frame::End => return Err(FrameError::Io(io::ErrorKind::UnexpectedEof.into())),
         }
     }
+
     if bytes.len() as u64 == length { Ok(bytes) } else { Err(FrameError::TooLarge { length: bytes.len() }) }
 }
 
@@ -171,6 +174,7 @@ async fn read_data<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8]) -> R
             Frame::End | Frame::Data(_) => FrameError::Empty,
         });
     }
+
     stream.read_exact(buffer.get_mut(..length).ok_or(FrameError::TooLarge { length })?).await?;
     Ok(length)
 }

@@ -27,7 +27,8 @@ async fn every_wrong_frame_is_refused_by_name() {
     let too_large = (FRAME_BYTES_MAX as u32 + 2).to_be_bytes();
     let bytes = [&too_large[..], &[1]].concat();
     assert!(matches!(read_all(&bytes).await, Err(FrameError::TooLarge { .. })));
-    assert!(write(&mut Cursor::new(Vec::new()), &Frame::Data(vec![0; FRAME_BYTES_MAX + 1])).await.is_err());
+    let written = write(&mut Cursor::new(Vec::new()), &Frame::Data(vec![0; FRAME_BYTES_MAX + 1])).await;
+    assert!(matches!(written, Err(FrameError::TooLarge { .. })));
 }
 
 #[tokio::test]

@@ -70,6 +70,7 @@ pub fn check_hello(input: &[u8]) {
     let Some((body, proof)) = split_hello(input) else { return };
     let (honest_body, honest_proof) = split_hello(honest).unwrap();
     let read = |proof| codec::decode::<HelloProof>(proof, HELLO_FRAME_BYTES_MAX).unwrap();
+
     match listener.start().0.on_body(body, NOW).and_then(|agreed| agreed.on_proof(proof, &Verifier)) {
         // The proof frame is not signed, so it may carry extension keys.
         Ok(_) => assert!(body == honest_body && read(proof) == read(honest_proof), "a forged hello authenticates"),
@@ -96,13 +97,17 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
     let leaf = Leaf::from_bytes(&[&b"CRL1\x20"[..], &[0; 75]].concat()).unwrap();
     let index = LeafIndex(7);
     let note = "note".to_owned();
+    let object = ObjectUuid([5; 16]);
+
     let messages = [
+        // Log and roster sync.
         codec::encode(&LogRequest::Heads(HeadRangeDigest { after: Some(log), through: log, digest: hash })),
         codec::encode(&LogRequest::Notes(vec![WantedNote { log, size: Some(TreeSize(300)) }])),
         codec::encode(&LogResponse::Heads(HeadsComparison::Same)),
         codec::encode(&LogResponse::Notes(vec![Head { log, note: note.clone() }])),
         codec::encode(&RosterRequest::After(RosterVersion(3))),
         codec::encode(&RosterResponse::Rosters(vec![SignedRoster::new(vec![0xa0], Vec::new())])),
+        // Entries, envelopes and direct delivery.
         codec::encode(&EntriesRequest { log, from: index, to: LeafIndex(256), head: TreeSize(300) }),
         codec::encode(&EnvelopesRequest {
             ranges: vec![EnvelopeRange { header: HeaderDigest([3; 32]), offset: 0, length: 9 }],
@@ -110,14 +115,14 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         codec::encode(&RangeHead { total: Some(5), length: 5, refusal: None }),
         codec::encode(&DeliveryHead { log, index, leaf, header: vec![4], note, proof: vec![hash], envelope_bytes: 1 }),
         codec::encode(&DeliveryAck::Stored),
-        codec::encode(&AttachmentRequest { object: ObjectUuid([5; 16]), chunks: None }),
-        codec::encode(&AttachmentRequest {
-            object: ObjectUuid([5; 16]),
-            chunks: Some(ChunkRange { first: 4, count: 4 }),
-        }),
+        // Attachments and withdrawal receipts.
+        codec::encode(&AttachmentRequest { object, chunks: None }),
+        codec::encode(&AttachmentRequest { object, chunks: Some(ChunkRange { first: 4, count: 4 }) }),
         codec::encode(&ReceiptsRequest { views: vec![(log, index)] }),
         codec::encode(&vec![Receipt::Destroyed(NOW), Receipt::Held("order".to_owned())]),
     ];
+
+    // Each stream holds one message. The streams alternate between the two ways to end.
     let ends = [Frame::End, Frame::Refused(RequestRejection::Busy)].into_iter().cycle();
     messages.into_iter().zip(ends).map(|(message, end)| [wire(&Frame::Data(message)), wire(&end)].concat()).collect()
 }
@@ -131,28 +136,41 @@ pub fn check_frames(input: &[u8]) {
         let (consumed, after) = rest.split_at(usize::try_from(stream.position()).unwrap());
         assert_eq!(wire(&frame), consumed);
         rest = after;
+
         if let Frame::Data(payload) = frame {
-            round_trip::<LogRequest>(&payload);
-            round_trip::<LogResponse>(&payload);
-            round_trip::<RosterRequest>(&payload);
-            round_trip::<RosterResponse>(&payload);
-            round_trip::<EntriesRequest>(&payload);
-            round_trip::<EnvelopesRequest>(&payload);
-            round_trip::<RangeHead>(&payload);
-            round_trip::<DeliveryHead>(&payload);
-            round_trip::<DeliveryAck>(&payload);
-            round_trip::<AttachmentRequest>(&payload);
-            let pieces = codec::decode(&payload, FRAME_BYTES_MAX).ok().and_then(|asked| attachments::pieces(&asked));
-            assert!(pieces.is_none_or(|pieces| (1..=CHUNKS_PER_REQUEST_MAX as usize).contains(&pieces.len())));
-            round_trip::<ReceiptsRequest>(&payload);
-            round_trip::<Vec<Receipt>>(&payload);
+            check_messages(&payload);
         }
     }
+
+    // The two readers of raw bytes must agree, for a length that the input chooses.
     let announced = input.last().copied().unwrap_or_default();
     let bytes = RUNTIME.block_on(frame::read_bytes(&mut Cursor::new(input), announced.into())).ok();
     let mut buffer = vec![0; usize::from(announced)];
     let is_filled = RUNTIME.block_on(frame::read_into(&mut Cursor::new(input), &mut buffer)).is_ok();
     assert_eq!(bytes, is_filled.then_some(buffer));
+}
+
+/// Tries `payload` as every message type.
+fn check_messages(payload: &[u8]) {
+    round_trip::<LogRequest>(payload);
+    round_trip::<LogResponse>(payload);
+    round_trip::<RosterRequest>(payload);
+    round_trip::<RosterResponse>(payload);
+    round_trip::<EntriesRequest>(payload);
+    round_trip::<EnvelopesRequest>(payload);
+    round_trip::<RangeHead>(payload);
+    round_trip::<DeliveryHead>(payload);
+    round_trip::<DeliveryAck>(payload);
+
+    round_trip::<AttachmentRequest>(payload);
+    if let Ok(request) = codec::decode(payload, FRAME_BYTES_MAX)
+        && let Some(pieces) = attachments::pieces(&request)
+    {
+        assert!((1..=CHUNKS_PER_REQUEST_MAX as usize).contains(&pieces.len()));
+    }
+
+    round_trip::<ReceiptsRequest>(payload);
+    round_trip::<Vec<Receipt>>(payload);
 }
 
 fn wire(frame: &Frame) -> Vec<u8> {

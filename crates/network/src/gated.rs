@@ -28,8 +28,8 @@ pub(crate) struct FullSessionsOnly<B> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SessionAccess {
-    Open,
-    Shut,
+    Full,
+    Limited,
 }
 
 impl<B> FullSessionsOnly<B> {
@@ -49,12 +49,14 @@ impl<B> FullSessionsOnly<B> {
         connection: ConnectionId,
         route: &ConnectionRoute,
     ) -> Result<SessionAccess, ConnectionDenied> {
-        let session = self.sessions.take(route).filter(|session| peer_id(&session.key) == peer);
-        let session = session.filter(|session| session.stands(&self.membership.borrow()));
-        let session = session.ok_or_else(|| ConnectionDenied::new(OutdatedHelloError))?;
-        let gate = if session.limited { SessionAccess::Shut } else { SessionAccess::Open };
+        let Some(session) = self.sessions.take(route) else { return Err(ConnectionDenied::new(OutdatedHelloError)) };
+        if peer_id(&session.key) != peer || !session.stands(&self.membership.borrow()) {
+            return Err(ConnectionDenied::new(OutdatedHelloError));
+        }
+
+        let access = if session.limited { SessionAccess::Limited } else { SessionAccess::Full };
         self.connections.insert((peer, connection), session);
-        Ok(gate)
+        Ok(access)
     }
 
     fn is_shut(&self, peer: PeerId, connection: ConnectionId) -> bool {
@@ -98,8 +100,8 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     ) -> Result<THandler<Self>, ConnectionDenied> {
         let route = ConnectionRoute::Accepted { local: local.clone(), remote: remote.clone() };
         match self.admit(peer, id, &route)? {
-            SessionAccess::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
-            SessionAccess::Open => {
+            SessionAccess::Limited => Ok(Either::Right(dummy::ConnectionHandler)),
+            SessionAccess::Full => {
                 self.inner.handle_established_inbound_connection(id, peer, local, remote).map(Either::Left)
             }
         }
@@ -124,49 +126,52 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
         match self.admit(peer, id, &ConnectionRoute::Dialled(address.clone()))? {
-            SessionAccess::Shut => Ok(Either::Right(dummy::ConnectionHandler)),
-            SessionAccess::Open => {
+            SessionAccess::Limited => Ok(Either::Right(dummy::ConnectionHandler)),
+            SessionAccess::Full => {
                 self.inner.handle_established_outbound_connection(id, peer, address, role, port_use).map(Either::Left)
             }
         }
     }
 
+    /// Forwards events to the inner behaviour as if limited (roster-only) connections did not exist: their events
+    /// are dropped, and they are subtracted from the connection counts.
     fn on_swarm_event(&mut self, event: FromSwarm) {
-        // Exclude limited connections from the counts, because the inner behaviour never sees them.
         match event {
-            FromSwarm::ConnectionEstablished(mut event) => {
-                if !self.is_shut(event.peer_id, event.connection_id) {
-                    let hidden = self.other_limited_connections(event.peer_id, event.connection_id);
-                    event.other_established = event.other_established.saturating_sub(hidden);
-                    self.inner.on_swarm_event(FromSwarm::ConnectionEstablished(event));
+            FromSwarm::ConnectionEstablished(mut established) => {
+                if self.is_shut(established.peer_id, established.connection_id) {
+                    return;
                 }
+
+                let hidden = self.other_limited_connections(established.peer_id, established.connection_id);
+                established.other_established = established.other_established.saturating_sub(hidden);
+                self.inner.on_swarm_event(FromSwarm::ConnectionEstablished(established));
             }
-            FromSwarm::ConnectionClosed(mut event) => {
-                let peer = event.peer_id;
-                let connection = event.connection_id;
-                let shut = self.is_shut(peer, connection);
-                self.forget(connection);
-                if !shut {
-                    let hidden = self.other_limited_connections(peer, connection);
-                    event.remaining_established = event.remaining_established.saturating_sub(hidden);
-                    self.inner.on_swarm_event(FromSwarm::ConnectionClosed(event));
+            FromSwarm::ConnectionClosed(mut closed) => {
+                let was_limited = self.is_shut(closed.peer_id, closed.connection_id);
+                self.forget(closed.connection_id);
+                if was_limited {
+                    return;
                 }
+
+                let hidden = self.other_limited_connections(closed.peer_id, closed.connection_id);
+                closed.remaining_established = closed.remaining_established.saturating_sub(hidden);
+                self.inner.on_swarm_event(FromSwarm::ConnectionClosed(closed));
             }
-            FromSwarm::AddressChange(event) if self.is_shut(event.peer_id, event.connection_id) => {}
-            other => {
-                // Another behaviour may deny a connection after we admitted it.
-                match &other {
-                    FromSwarm::DialFailure(failure) => self.forget(failure.connection_id),
-                    FromSwarm::ListenFailure(failure) => {
-                        self.forget(failure.connection_id);
-                        let local = failure.local_addr.clone();
-                        let remote = failure.send_back_addr.clone();
-                        self.sessions.take(&ConnectionRoute::Accepted { local, remote });
-                    }
-                    _ => {}
-                }
-                self.inner.on_swarm_event(other);
+            FromSwarm::AddressChange(change) if self.is_shut(change.peer_id, change.connection_id) => {}
+
+            // Another behaviour may deny a connection after we admitted it, so failures need cleaning up too.
+            FromSwarm::DialFailure(failure) => {
+                self.forget(failure.connection_id);
+                self.inner.on_swarm_event(event);
             }
+            FromSwarm::ListenFailure(failure) => {
+                self.forget(failure.connection_id);
+                let local = failure.local_addr.clone();
+                let remote = failure.send_back_addr.clone();
+                self.sessions.take(&ConnectionRoute::Accepted { local, remote });
+                self.inner.on_swarm_event(event);
+            }
+            _ => self.inner.on_swarm_event(event),
         }
     }
 

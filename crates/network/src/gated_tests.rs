@@ -51,10 +51,10 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
         let (mut gated, peer) = gated(consortium.membership(), &[&before]);
         gated.admit(peer, ConnectionId::new_unchecked(1), &route(0)).ok()
     };
-    assert!(admit(&mut |_| {}) == Some(SessionAccess::Open), "a mere advance ends nothing");
+    assert!(admit(&mut |_| {}) == Some(SessionAccess::Full), "a mere advance ends nothing");
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Suspended).is_none());
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Removed).is_none());
-    assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Active) == Some(SessionAccess::Open));
+    assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Active) == Some(SessionAccess::Full));
     let own = consortium.roster.hubs[1].clone();
     let other = consortium.roster.hubs[2].clone();
     let mut with = |change: &dyn Fn(&mut Consortium)| {
@@ -67,7 +67,7 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
     assert!(with(&|c| c.roster.hubs[1].authentication_key = other.authentication_key.clone()).is_none());
     assert!(with(&|c| c.roster.hubs[1].tls_keys = vec![cresset_protocol::ids::SpkiDigest([1; 32])]).is_none());
     assert!(with(&|c| c.roster.hubs[1].id = HubId([0xee; 16])).is_none());
-    assert!(with(&|_| {}) == Some(SessionAccess::Open));
+    assert!(with(&|_| {}) == Some(SessionAccess::Full));
     // After a rollback to an older roster, as in a roster conflict, the session no longer matches.
     assert!(with(&|c| c.roster.version = RosterVersion(before.roster_version.0 - 1)).is_none());
 }
@@ -101,14 +101,16 @@ fn each_connection_is_judged_by_its_own_hello() {
     let full = hello(&consortium);
     let roster_version = RosterVersion(full.roster_version.0 - 1);
     let thief = AuthenticatedPeer { limited: true, roster: RosterRelation::PeerBehind, roster_version, ..full.clone() };
-    for (first, gates) in
-        [(&thief, [SessionAccess::Shut, SessionAccess::Open]), (&full, [SessionAccess::Open, SessionAccess::Shut])]
-    {
+    for (first, gates) in [
+        (&thief, [SessionAccess::Limited, SessionAccess::Full]),
+        (&full, [SessionAccess::Full, SessionAccess::Limited]),
+    ] {
         let second = if first == &thief { &full } else { &thief };
         let (mut gated, peer) = gated(consortium.membership(), &[first, second]);
         let mut admit = |number| gated.admit(peer, ConnectionId::new_unchecked(number), &route(number)).unwrap();
         assert_eq!([admit(0), admit(1)], gates);
-        assert!(gated.admit(peer, ConnectionId::new_unchecked(2), &route(0)).is_err(), "a hello counts once");
+        let denied = gated.admit(peer, ConnectionId::new_unchecked(2), &route(0)).unwrap_err();
+        assert!(denied.downcast_ref::<OutdatedHelloError>().is_some(), "a hello counts once");
     }
 }
 
@@ -131,7 +133,10 @@ async fn a_refused_connection_takes_no_requests() {
         all.allowed.allow_peer(peer);
         let ConnectionRoute::Accepted { local, remote } = route(0) else { unreachable!() };
         let id = ConnectionId::new_unchecked(1);
-        assert_eq!(all.handle_established_inbound_connection(id, peer, &local, &remote).is_err(), is_refused);
+        match all.handle_established_inbound_connection(id, peer, &local, &remote) {
+            Ok(_) => assert!(!is_refused),
+            Err(denied) => assert!(is_refused && denied.downcast_ref::<OutdatedHelloError>().is_some()),
+        }
         assert_eq!(all.roster.is_connected(&peer), !is_refused);
     }
 }

@@ -27,15 +27,18 @@ pub(crate) fn topic(consortium: &ConsortiumId) -> IdentTopic {
     IdentTopic::new(format!("/cresset/announce/1/{consortium}"))
 }
 
+/// Configures gossipsub with peer scoring, and subscribes it to the consortium's topic.
 pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkError> {
     let config = ConfigBuilder::default()
         // Announcements already carry a signed checkpoint; a second signature would double the CPU cost.
         .validation_mode(ValidationMode::Anonymous)
+        // Forward a message only after the node has checked it.
         .validate_messages()
         .message_id_fn(message_id)
         .max_control_messages_sent(CONTROL_IDS_MAX)
         .max_control_message_size(CONTROL_BYTES_MAX)
         .max_transmit_size(FRAME_BYTES_MAX + OVERHEAD_BYTES)
+        // Every mesh neighbour may send us its own copy of a message, so the mesh is kept small.
         .mesh_n(3)
         .mesh_n_low(2)
         .mesh_n_high(5)
@@ -46,6 +49,7 @@ pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkE
         .heartbeat_initial_delay(Duration::from_millis(100))
         .build()
         .map_err(gossip_error)?;
+
     let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).map_err(gossip_error)?;
     let topic = topic(consortium);
     gossip.with_peer_score(scores(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;

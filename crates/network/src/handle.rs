@@ -65,7 +65,10 @@ impl NetworkHandle {
     /// # Errors
     /// [`TlsError`] if the certificate does not match the key store.
     pub fn present(&self, identity: &Identity) -> Result<(), TlsError> {
-        self.handshaker.as_ref().map_or(Ok(()), |handshaker| handshaker.present(identity))
+        match &self.handshaker {
+            Some(handshaker) => handshaker.present(identity),
+            None => Ok(()),
+        }
     }
 
     /// Connected hubs sorted by id, including those with limited sessions.
@@ -133,9 +136,9 @@ impl NetworkHandle {
     }
 
     /// Compares the peer's heads for a range of logs with this hub's.
-    pub async fn compare_heads(&self, hub: HubId, stretch: HeadRangeDigest) -> Result<HeadsComparison, RequestError> {
-        match self.log(hub, LogRequest::Heads(stretch)).await? {
-            LogResponse::Heads(comparison) if comparison.answers(&stretch) => Ok(comparison),
+    pub async fn compare_heads(&self, hub: HubId, range: HeadRangeDigest) -> Result<HeadsComparison, RequestError> {
+        match self.log(hub, LogRequest::Heads(range)).await? {
+            LogResponse::Heads(comparison) if comparison.answers(&range) => Ok(comparison),
             LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
             _ => Err(RequestError::UnexpectedAnswer),
         }
@@ -226,6 +229,8 @@ impl NetworkHandle {
         fetched.await.map_err(|_| RequestError::TimedOut)?
     }
 
+    /// Requests byte ranges of envelopes from `hub`. Returns the bytes or the peer's rejection for each, in request
+    /// order.
     async fn fetch_ranges(
         &self,
         hub: HubId,
@@ -235,20 +240,25 @@ impl NetworkHandle {
         if !envelopes_request_is_valid(&request) {
             return Err(RequestError::TooLarge);
         }
+
         let mut stream = self.open(hub, StreamKind::Envelopes.protocol()).await?;
         frame::write_message(&mut stream, &request).await?;
-        let mut answers = Vec::with_capacity(request.ranges.len());
+
+        let mut responses = Vec::with_capacity(request.ranges.len());
         for range in &request.ranges {
             let head: RangeHead = frame::read_message(&mut stream).await?;
-            answers.push(match (head.total, head.refusal) {
+            match (head.total, head.refusal) {
+                // The peer chooses the length, so never read more than we asked for.
                 (Some(total), None) if head.length <= range.length => {
-                    Ok(EnvelopeBytes { total, bytes: frame::read_bytes(&mut stream, head.length).await? })
+                    let bytes = frame::read_bytes(&mut stream, head.length).await?;
+                    responses.push(Ok(EnvelopeBytes { total, bytes }));
                 }
-                (None, Some(refusal)) if head.length == 0 => Err(refusal),
+                (None, Some(rejection)) if head.length == 0 => responses.push(Err(rejection)),
                 _ => return Err(RequestError::UnexpectedAnswer),
-            });
+            }
         }
-        Ok(answers)
+
+        Ok(responses)
     }
 
     /// Fetches one whole envelope of at most `bytes_max` bytes, range by range, and writes it.
@@ -265,15 +275,22 @@ impl NetworkHandle {
         let mut offset = 0;
         loop {
             let range = EnvelopeRange { header, offset, length: ENVELOPE_RANGE_BYTES_MAX };
-            let mut answers = self.fetch_envelopes(hub, vec![range]).await?;
-            let part = answers.pop().ok_or(RequestError::UnexpectedAnswer)?.map_err(RequestError::Refused)?;
+            let mut responses = self.fetch_envelopes(hub, vec![range]).await?;
+            let part = match responses.pop() {
+                Some(Ok(part)) => part,
+                Some(Err(rejection)) => return Err(RequestError::Refused(rejection)),
+                None => return Err(RequestError::UnexpectedAnswer),
+            };
             if part.total > bytes_max {
                 return Err(RequestError::TooLarge);
             }
+
             // Only the last part may be short. Otherwise a peer could stall the fetch by sending one byte at a time.
-            if part.bytes.len() as u64 != ENVELOPE_RANGE_BYTES_MAX.min(part.total.saturating_sub(offset)) {
+            let expected_length = ENVELOPE_RANGE_BYTES_MAX.min(part.total.saturating_sub(offset));
+            if part.bytes.len() as u64 != expected_length {
                 return Err(RequestError::UnexpectedAnswer);
             }
+
             cresset_tasks::block_in_place(|| out.write_all(&part.bytes)).map_err(RequestError::NotKept)?;
             offset += part.bytes.len() as u64;
             if offset >= part.total {
@@ -291,6 +308,7 @@ impl NetworkHandle {
         if !delivery_is_valid(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
             return Err(RequestError::TooLarge);
         }
+
         let mut stream = self.open(hub, StreamKind::Deliver.protocol()).await?;
         frame::write_message(&mut stream, head).await?;
         frame::write_bytes(&mut stream, &delivery.envelope).await?;
@@ -313,6 +331,7 @@ impl NetworkHandle {
         if peer.limited {
             return Err(RequestError::Limited);
         }
+
         let mut control = self.control.clone();
         let opening = control.open_stream(peer.peer, protocol);
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| RequestError::TimedOut)?;

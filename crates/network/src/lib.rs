@@ -35,6 +35,7 @@ mod rate_limit;
 pub mod resolve;
 mod routing;
 mod serve;
+mod services;
 mod streams;
 mod swarm_task;
 pub mod transport;

@@ -1,4 +1,4 @@
-use cresset_protocol::codec;
+use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::limits::FRAME_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
@@ -41,7 +41,7 @@ fn messages_have_the_bytes_of_the_specification() {
 
 #[test]
 fn unknown_requests_and_refusals_are_refused() {
-    assert!(codec::decode::<LogRequest>(&[0x82, 0x09, 0x80], 64).is_err());
-    assert!(codec::decode::<RequestRejection>(&[0x18, 0x63], 64).is_err());
-    assert!(codec::decode::<DeliveryAck>(&[0x03], 64).is_err());
+    assert!(matches!(codec::decode::<LogRequest>(&[0x82, 0x09, 0x80], 64), Err(CodecError::Shape(_))));
+    assert!(matches!(codec::decode::<RequestRejection>(&[0x18, 0x63], 64), Err(CodecError::Shape(_))));
+    assert!(matches!(codec::decode::<DeliveryAck>(&[0x03], 64), Err(CodecError::Shape(_))));
 }

@@ -61,6 +61,12 @@ impl Peers {
         self.all().into_iter().find(|known| known.peer == *peer)
     }
 
+    /// The hub behind `peer`, unless it is disconnected or its session is limited to rosters.
+    pub(crate) fn find_hub_with_full_session(&self, peer: &PeerId) -> Option<HubId> {
+        let session = self.by_peer(peer)?;
+        if session.limited { None } else { Some(session.hub) }
+    }
+
     pub(crate) fn all(&self) -> Vec<Peer> {
         self.hubs.read().values().copied().collect()
     }
@@ -95,12 +101,12 @@ impl Peers {
         self.listening.read().contains(peer)
     }
 
-    pub(crate) fn set_listens(&self, peer: PeerId, listens: bool) {
-        let mut listening = self.listening.write();
-        if listens {
-            listening.insert(peer)
+    pub(crate) fn set_listens(&self, peer: PeerId, is_subscribed: bool) {
+        let mut subscribers = self.listening.write();
+        if is_subscribed {
+            subscribers.insert(peer)
         } else {
-            listening.remove(&peer)
+            subscribers.remove(&peer)
         };
     }
 }

@@ -48,22 +48,27 @@ impl NetworkHandle {
         Ok(tokio::time::timeout(EXCHANGE_TIMEOUT, exchange).await.map_err(|_| RequestError::TimedOut)??)
     }
 
-    /// Serves such messages until the future is dropped. Returns at once if a server is already running.
+    /// Answers other hubs' messages about open proposals until the future is dropped. Returns at once if a server
+    /// is already running.
     pub async fn serve_proposals(&self, handler: Arc<dyn ProposalHandler>) {
         let Ok(mut incoming) = self.control.clone().accept(PROPOSALS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
         let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+
         while let Some((peer, stream)) = incoming.next().await {
+            // Reap finished tasks, so that the set does not grow.
             while running.try_join_next().is_some() {}
-            // Dropping a stream resets it.
-            let Some(hub) = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub) else {
-                continue;
-            };
+
+            // A stream that is skipped here is dropped, which resets it.
+            let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
             if !self.rate_limits.allow(hub, RateLimitedResource::ProposalRequests, 1) {
                 continue;
             }
-            let of_hub = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
-            let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
+
+            // Each hub has its own slots, so that a slow one cannot block the others.
+            let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
+            let Ok(slot) = hub_slots.clone().try_acquire_owned() else { continue };
+
             let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve(handler.clone(), stream));
             running.spawn_boxed(async move {
                 if let Ok(Err(error)) = serving.await {

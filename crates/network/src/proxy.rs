@@ -40,11 +40,18 @@ impl Proxy {
         else {
             return Err(ProxyError::Url);
         };
-        credentials_file.map(read_credentials).transpose()?;
+
+        // Report an unusable file at start-up, not at the first dial.
+        if let Some(path) = credentials_file {
+            read_credentials(path)?;
+        }
         Ok(Self { address: authority(host, port), credentials_file: credentials_file.map(Path::to_owned) })
     }
 
+    /// Asks the proxy for a tunnel to `target` (`HOST:PORT`). If it refuses, the error tells the operator what to
+    /// change.
     async fn tunnel(&self, target: &str) -> io::Result<TcpStream> {
+        // The request may hold the password, so it is wiped when dropped.
         let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
         let request = Zeroizing::new(match &self.credentials_file {
             Some(file) => {
@@ -53,8 +60,10 @@ impl Proxy {
             }
             None => head + "\r\n",
         });
+
         let mut stream = TcpStream::connect(self.address.as_str()).await?;
         stream.write_all(request.as_bytes()).await?;
+
         let status = read_status(&mut stream).await?;
         let cause = match status {
             200..=299 => return Ok(stream),
@@ -87,6 +96,7 @@ pub async fn connect(proxy: Option<&Proxy>, host: &str, port: u16) -> io::Result
     if !host.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid host name"));
     }
+
     let target = authority(host, port);
     let connecting = async {
         match proxy {
@@ -94,6 +104,7 @@ pub async fn connect(proxy: Option<&Proxy>, host: &str, port: u16) -> io::Result
             None => TcpStream::connect(target.as_str()).await,
         }
     };
+
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(io::Error::from).flatten();
     let stream = connected.map_err(|error| {
         let prefix = proxy.map(|proxy| format!("proxy {}: ", proxy.address)).unwrap_or_default();
@@ -117,6 +128,7 @@ async fn read_status(stream: &mut TcpStream) -> io::Result<u16> {
         }
         head.push(stream.read_u8().await?);
     }
+
     let head = String::from_utf8_lossy(&head);
     let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split_ascii_whitespace().nth(1)?.parse().ok());
     status.ok_or_else(|| io::Error::other("its response is not HTTP"))
@@ -130,6 +142,7 @@ fn read_credentials(path: &Path) -> Result<Zeroizing<String>, ProxyError> {
     File::open(path)
         .and_then(|file| file.take(CREDENTIALS_BYTES_MAX as u64 + 1).read_to_string(&mut text))
         .map_err(|error| ProxyError::UnreadableCredentials(path.to_owned(), error.to_string()))?;
+
     let line = text.trim_start_matches('\u{feff}').trim();
     if text.len() > CREDENTIALS_BYTES_MAX || !line.contains(':') || line.contains(char::is_control) {
         return Err(ProxyError::InvalidCredentials(path.to_owned()));

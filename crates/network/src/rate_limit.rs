@@ -65,6 +65,7 @@ impl RateLimits {
             RateLimitedResource::Streams => &self.streams,
             RateLimitedResource::AttachmentRequests => &self.attachment_requests,
         };
+
         let amount = NonZeroU32::new(u32::try_from(amount).unwrap_or(u32::MAX));
         amount.is_none_or(|amount| matches!(limiter.check_key_n(&peer, amount), Ok(Ok(()))))
     }

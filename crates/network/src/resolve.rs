@@ -17,7 +17,12 @@ pub fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
     if networks.is_empty() {
         return endpoints.to_vec();
     }
-    networks.iter().flat_map(|network| endpoints.iter().filter(move |it| it.network == *network)).cloned().collect()
+
+    let mut selected = Vec::new();
+    for network in networks {
+        selected.extend(endpoints.iter().filter(|endpoint| endpoint.network == *network).cloned());
+    }
+    selected
 }
 
 /// Resolves endpoints concurrently, keeping their order and skipping failures.
@@ -36,6 +41,7 @@ async fn addresses(endpoint: &Endpoint) -> Vec<SocketAddr> {
     if let Ok(ip) = endpoint.host.parse::<IpAddr>() {
         return vec![SocketAddr::new(ip, endpoint.port)];
     }
+
     let lookup = tokio::net::lookup_host((endpoint.host.as_str(), endpoint.port));
     match tokio::time::timeout(RESOLVE_TIMEOUT, lookup).await {
         Ok(Ok(addresses)) => addresses.take(ADDRESSES_PER_NAME_MAX).collect(),

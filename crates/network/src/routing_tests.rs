@@ -149,7 +149,9 @@ async fn a_stream_task_that_panics_frees_its_slot() {
     until("session", || me.clock_offset(&hub).is_some()).await;
     IS_BROKEN.store(true, Ordering::SeqCst);
     for _ in 0..STREAMS_PER_PEER_MAX {
-        assert!(crate::clocks::request_time(me, hub).await.is_err());
+        // The reset may arrive while the stream is still being opened.
+        let error = crate::clocks::request_time(me, hub).await.unwrap_err();
+        assert!(matches!(error, RequestError::Stream(FrameError::Io(_)) | RequestError::NotConnected), "{error:?}");
     }
     IS_BROKEN.store(false, Ordering::SeqCst);
     assert_eq!(crate::clocks::request_time(me, hub).await.unwrap(), NOW);

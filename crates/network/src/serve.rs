@@ -72,8 +72,8 @@ pub(crate) struct RequestServer {
 
 impl RequestServer {
     pub(crate) fn new(serve: Arc<dyn Serve>) -> Self {
-        let places = || Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX));
-        Self { serve, places: places(), bulk_places: places() }
+        let new_pool = || Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX));
+        Self { serve, places: new_pool(), bulk_places: new_pool() }
     }
 
     /// A clone that uses the bulk pool, so that large reads do not delay other calls.
@@ -87,13 +87,13 @@ impl RequestServer {
         T: Send + 'static,
         F: FnOnce(&dyn Serve) -> T + Send + 'static,
     {
-        let place = self.places.clone().acquire_owned().await.map_err(|_| RequestRejection::Failed)?;
+        let slot = self.places.clone().acquire_owned().await.map_err(|_| RequestRejection::Failed)?;
         let serve = self.serve.clone();
-        let done = cresset_tasks::spawn_blocking(move || {
-            let _place = place;
+        let task = cresset_tasks::spawn_blocking(move || {
+            let _slot = slot;
             call(&*serve)
         });
-        let outcome = done.await.inspect_err(|_| tracing::error!("answering a peer failed unexpectedly"));
+        let outcome = task.await.inspect_err(|_| tracing::error!("answering a peer failed unexpectedly"));
         outcome.map_err(|_| RequestRejection::Failed)
     }
 }

@@ -77,6 +77,7 @@ impl StreamServer {
         }
     }
 
+    /// Serves an incoming stream in a task of its own, if the peer has a full session and is within its limits.
     fn admit(
         &self,
         peer: PeerId,
@@ -86,18 +87,23 @@ impl StreamServer {
     ) {
         // Peers without a full session get a reset, which dropping the stream sends.
         let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
-        let of_hub = slots.entry(peer.hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_PEER_MAX)));
-        let allowed = self.rate_limits.allow(peer.hub, RateLimitedResource::Streams, 1);
-        let Some(slot) = of_hub.clone().try_acquire_owned().ok().filter(|_| allowed) else {
+
+        // Each hub has its own slots, so that a slow one cannot block the others.
+        let hub_slots = slots.entry(peer.hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_PEER_MAX)));
+        let is_within_rate = self.rate_limits.allow(peer.hub, RateLimitedResource::Streams, 1);
+        let free_slot = if is_within_rate { hub_slots.clone().try_acquire_owned().ok() } else { None };
+        let Some(slot) = free_slot else {
             tracing::debug!(hub = %peer.hub, kind = ?self.kind, "stream refused: over its rate limit");
             return;
         };
+
         let clock = self.clock.clone();
         let server = self.server.clone();
         let kind = self.kind;
         running.spawn_boxed(async move {
             // Freed however the task ends, also by a panic.
             let _slot = slot;
+
             let serving = async {
                 match kind {
                     StreamKind::Entries => serve_entries(&server, peer, &mut stream).await,
@@ -107,6 +113,7 @@ impl StreamServer {
                     StreamKind::Time => respond(&mut stream, Ok(clock())).await,
                 }
             };
+
             match tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(hub = %peer.hub, ?kind, %error, "stream ended early"),
@@ -121,6 +128,7 @@ async fn serve_entries(server: &RequestServer, peer: Peer, stream: &mut Stream) 
     if !entries_request_is_valid(&request) {
         return refuse(stream, RequestRejection::Invalid).await;
     }
+
     let mut at = request.from;
     while at < request.to {
         match server.call(move |serve| serve.package(&peer, &request, at)).await.flatten() {
@@ -133,6 +141,7 @@ async fn serve_entries(server: &RequestServer, peer: Peer, stream: &mut Stream) 
             Err(refusal) => return refuse(stream, refusal).await,
         }
     }
+
     finish(stream, &Frame::End).await
 }
 
@@ -142,22 +151,30 @@ pub(crate) fn entries_request_is_valid(request: &EntriesRequest) -> bool {
     from < to && to - from <= ENTRIES_REQUEST_LEAVES_MAX && to <= request.head.0 && request.head.0 <= TREE_SIZE_MAX
 }
 
+/// Answers one request for byte ranges of envelopes. Each range gets a head, followed by its bytes unless it is
+/// refused.
 async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EnvelopesRequest = frame::read_message(stream).await?;
     if !envelopes_request_is_valid(&request) {
         return refuse(stream, RequestRejection::Invalid).await;
     }
+
+    // Large requests use a separate pool, so that they do not delay alerts.
     let mut ranges = request.ranges;
-    let bytes = ranges.iter().map(|range| range.length).fold(0, u64::saturating_add);
-    let server = if bytes > BULK_REQUEST_BYTES { server.for_bulk() } else { server.clone() };
+    let requested_bytes = ranges.iter().map(|range| range.length).fold(0, u64::saturating_add);
+    let server = if requested_bytes > BULK_REQUEST_BYTES { server.for_bulk() } else { server.clone() };
+
+    // Read in batches, and give the pool's slot back in between.
     let mut buffered = BufWriter::with_capacity(frame::CHUNK_BYTES, stream);
     while !ranges.is_empty() {
-        let Ok((answers, rest)) = server.call(move |serve| answer_some(serve, &peer, ranges)).await else {
+        let Ok((responses, remaining_ranges)) = server.call(move |serve| answer_some(serve, &peer, ranges)).await
+        else {
             return finish(&mut buffered, &Frame::Refused(RequestRejection::Failed)).await;
         };
-        ranges = rest;
-        for answer in answers {
-            let (head, bytes) = match answer {
+        ranges = remaining_ranges;
+
+        for response in responses {
+            let (head, bytes) = match response {
                 Ok(EnvelopeBytes { total, bytes }) => {
                     (RangeHead { total: Some(total), length: bytes.len() as u64, refusal: None }, bytes)
                 }
@@ -167,6 +184,7 @@ async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream
             frame::put_bytes(&mut buffered, &bytes).await?;
         }
     }
+
     finish(&mut buffered, &Frame::End).await
 }
 
@@ -177,20 +195,26 @@ fn answer_some(
     peer: &Peer,
     mut ranges: Vec<EnvelopeRange>,
 ) -> (Vec<Result<EnvelopeBytes, RequestRejection>>, Vec<EnvelopeRange>) {
-    let mut answers = Vec::new();
-    let mut read = 0u64;
+    let mut responses = Vec::new();
+    let mut bytes_read = 0u64;
     for range in &ranges {
-        let answer = serve.envelope(peer, range).and_then(|found| {
-            read = read.saturating_add(found.total);
-            if found.bytes.len() as u64 <= range.length { Ok(found) } else { Err(RequestRejection::Failed) }
-        });
-        answers.push(answer);
-        if read >= ENVELOPE_RANGE_BYTES_MAX {
+        let mut response = serve.envelope(peer, range);
+        if let Ok(envelope) = &response {
+            bytes_read = bytes_read.saturating_add(envelope.total);
+            // The peer would reject more bytes than it asked for.
+            if envelope.bytes.len() as u64 > range.length {
+                response = Err(RequestRejection::Failed);
+            }
+        }
+
+        responses.push(response);
+        if bytes_read >= ENVELOPE_RANGE_BYTES_MAX {
             break;
         }
     }
-    let rest = ranges.split_off(answers.len());
-    (answers, rest)
+
+    let remaining_ranges = ranges.split_off(responses.len());
+    (responses, remaining_ranges)
 }
 
 pub(crate) fn envelopes_request_is_valid(request: &EnvelopesRequest) -> bool {

@@ -12,24 +12,23 @@ use cresset_protocol::limits::{
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
 use cresset_tasks::JoinSetExt;
 use futures::{FutureExt, StreamExt};
+use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError};
 use libp2p::request_response::{Event, Message, OutboundFailure, OutboundRequestId, ResponseChannel};
 use libp2p::swarm::{self, ConnectionId, DialError, Swarm, SwarmEvent};
-use libp2p::{PeerId, Stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::behaviour::{Behaviour, BehaviourEvent, CARRIED_PROTOCOL, CARRY_PROTOCOL, FullEvent};
-use super::carrier::{self, Carrier};
+use super::behaviour::{Behaviour, BehaviourEvent, FullEvent};
 use super::dialling::Dialling;
 use super::handle::{Command, NetworkHandle, RequestError};
 use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, RosterResponse};
 use super::peers::{Peer, Peers};
 use super::routing::{Routing, open_tunnel};
 use super::serve::RequestServer;
-use super::streams::{StreamKind, StreamServer};
-use super::{Network, NetworkError, NetworkEvent, NetworkParts, clocks, gossip, multiaddr};
+use super::services::start_services;
+use super::{Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
 use crate::transport::{self, AuthenticatedPeer, CompletedHellos, MembershipReader, Tunnel, TunnelTransport, peer_id};
 
@@ -92,24 +91,32 @@ impl SwarmTask {
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let peers = Peers::default();
         let rate_limits = Arc::new(RateLimits::default());
+
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
         let consortium = parts.membership.borrow().consortium;
         let sessions = CompletedHellos::default();
         let behaviour = Behaviour::new(&consortium, sessions.clone(), parts.membership.clone())?;
         let control = behaviour.full.inner.streams.new_control();
+
         // This handle only opens streams. With the command channel, it would keep the task alive for ever.
-        let streams = NetworkHandle {
+        let stream_handle = NetworkHandle {
             control: control.clone(),
             peers: peers.clone(),
             rate_limits: rate_limits.clone(),
             ..NetworkHandle::stopped()
         };
+
+        // The services answer peers, and pass circuits (connections forwarded by another hub) on to the transport.
         let server = RequestServer::new(parts.serve.clone());
-        let (carried_sender, carried) = mpsc::channel(HANDSHAKES_CONCURRENT_MAX);
-        let services = start_services(&parts, &routing, &streams, &server, carried_sender);
+        let (circuit_sender, incoming_circuits) = mpsc::channel(HANDSHAKES_CONCURRENT_MAX);
+        let services = start_services(&parts, &routing, &stream_handle, &server, circuit_sender);
+
+        // The transport authenticates TCP connections and tunnels alike.
         let proxy = routing.proxy.clone();
-        let tunnels =
-            TunnelTransport::new(move |tunnel| open_tunnel(streams.clone(), proxy.clone(), tunnel).boxed(), carried);
+        let tunnels = TunnelTransport::new(
+            move |tunnel| open_tunnel(stream_handle.clone(), proxy.clone(), tunnel).boxed(),
+            incoming_circuits,
+        );
         let dialling = Dialling::new(&parts, routing, peers.clone());
         let built = transport::build(
             &parts.identity,
@@ -119,6 +126,7 @@ impl SwarmTask {
             sessions,
             tunnels,
         )?;
+
         let mut task = Self {
             swarm: Swarm::new(built.transport, behaviour, built.peer, config),
             topic: gossip::topic(&consortium),
@@ -137,6 +145,7 @@ impl SwarmTask {
             roster_requests: HashMap::new(),
             answers: JoinSet::new(),
         };
+
         parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
         let handshaker = Some(built.handshaker);
         let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
@@ -155,12 +164,13 @@ impl SwarmTask {
         })
     }
 
-    /// Runs until every [`NetworkHandle`] is gone. `services` end with it.
+    /// The event loop. Runs until every [`NetworkHandle`] is gone, and then stops the tasks in `services`.
     async fn run(mut self, mut services: JoinSet<()>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // Cloned because the other `select!` branches borrow `self` mutably.
         let events = self.events.clone();
+
         self.follow_membership();
         loop {
             tokio::select! {
@@ -173,10 +183,14 @@ impl SwarmTask {
                     Ok(()) => self.follow_membership(),
                     Err(_) => break,
                 },
-                Some(Ok(answer)) = self.answers.join_next(), if !self.answers.is_empty() => self.send_answer(answer),
+
+                // Background work that has finished: responses to peers, and name lookups for dials.
+                Some(Ok(response)) = self.answers.join_next(), if !self.answers.is_empty() => self.send_answer(response),
                 Some(Ok((dial, addresses))) = self.dialling.resolving.join_next(), if !self.dialling.resolving.is_empty() => {
                     self.dialling.dial(&mut self.swarm, dial, addresses);
                 }
+
+                // Pass an event on only when the channel has room, so that a slow node never stalls the swarm.
                 permit = events.reserve(), if !self.waiting.is_empty() => {
                     // The receiver is gone, so the node is shutting down.
                     let Ok(permit) = permit else { break };
@@ -187,6 +201,7 @@ impl SwarmTask {
                 _ = ticks.tick() => self.on_tick(Instant::now()),
             }
         }
+
         services.shutdown().await;
     }
 
@@ -203,6 +218,7 @@ impl SwarmTask {
             self.swarm.behaviour_mut().allowed.allow_peer(*new);
         }
         self.allowed = allowed;
+
         self.dialling.schedule.set_targets(membership.admitted().map(|member| member.hub), Instant::now());
         self.close(|live| {
             !live.session.stands(&membership) || live.carrier.is_some_and(|hub| !membership.may_carry(&hub))
@@ -217,48 +233,48 @@ impl SwarmTask {
         }
     }
 
+    /// Starts the dials that are due, and closes connections that are replaced, too old or silent.
     fn on_tick(&mut self, now: Instant) {
         let peers = self.peers.clone();
-        let direct = self.connections.values().filter(|live| live.carrier.is_none());
-        self.dialling.start_due(now, &direct.map(|live| live.session.hub).collect());
+        let direct = self.connections.values().filter(|connection| connection.carrier.is_none());
+        self.dialling.start_due(now, &direct.map(|connection| connection.session.hub).collect());
+
         // The best rank among each hub's connections that are old enough to replace a carried one.
-        let mut settled = BTreeMap::new();
-        for live in self.connections.values().filter(|live| now.saturating_duration_since(live.since) > HANDOVER) {
-            let best = settled.entry(live.session.hub).or_insert(live.rank());
-            *best = live.rank().max(*best);
+        let mut best_ranks = BTreeMap::new();
+        for connection in
+            self.connections.values().filter(|connection| now.saturating_duration_since(connection.since) > HANDOVER)
+        {
+            let best = best_ranks.entry(connection.session.hub).or_insert(connection.rank());
+            *best = connection.rank().max(*best);
         }
+
         let age_max = Duration::from_secs(CONNECTION_AGE_HOURS_MAX * 3_600);
-        self.close(|live| {
-            let age = now.saturating_duration_since(live.since);
-            let is_silent = !live.session.limited && !peers.listens(&live.peer);
-            let is_replaced =
-                live.carrier.is_some() && settled.get(&live.session.hub).is_some_and(|best| *best > live.rank());
+        self.close(|connection| {
+            let age = now.saturating_duration_since(connection.since);
+            let is_silent = !connection.session.limited && !peers.listens(&connection.peer);
+            let is_replaced = connection.carrier.is_some()
+                && best_ranks.get(&connection.session.hub).is_some_and(|best| *best > connection.rank());
             is_replaced || age > age_max || is_silent && age > SILENCE_MAX
         });
     }
 
+    /// Passes a libp2p event to its handler.
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Gossip(event))) => self.on_gossip(event),
             SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Log(event))) => self.on_log(event),
             SwarmEvent::Behaviour(BehaviourEvent::Roster(event)) => self.on_roster(event),
+
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
                 self.on_established(peer_id, connection_id, &endpoint);
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, cause, .. } => {
-                if num_established == 0 {
-                    self.peers.set_listens(peer_id, false);
-                }
-                if let Some(closed) = self.connections.remove(&connection_id) {
-                    if let Some(cause) = cause {
-                        tracing::info!(hub = %closed.session.hub, %cause, "connection lost");
-                    }
-                    self.show(closed.session.hub);
-                }
+                self.on_connection_closed(peer_id, connection_id, num_established, cause);
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
                 self.dialling.failed(&mut self.swarm, connection_id, &error);
             }
+
             SwarmEvent::IncomingConnectionError { error, .. } => tracing::debug!(%error, "incoming connection refused"),
             SwarmEvent::NewListenAddr { address, .. } => tracing::info!(%address, "listening for hubs"),
             SwarmEvent::ListenerError { error, .. } => tracing::warn!(%error, "the listener failed"),
@@ -267,21 +283,46 @@ impl SwarmTask {
         }
     }
 
+    fn on_connection_closed(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        remaining_connections: u32,
+        cause: Option<swarm::ConnectionError>,
+    ) {
+        // A gossip subscription ends with the peer's last connection.
+        if remaining_connections == 0 {
+            self.peers.set_listens(peer, false);
+        }
+
+        let Some(closed) = self.connections.remove(&connection) else { return };
+        if let Some(cause) = cause {
+            tracing::info!(hub = %closed.session.hub, %cause, "connection lost");
+        }
+        self.show(closed.session.hub);
+    }
+
+    /// Tracks a new connection, or closes it if the roster no longer allows its peer or the hub that carries it.
     fn on_established(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
         let carrier = Tunnel::carrier(endpoint.get_remote_address());
         let membership = self.membership.borrow().clone();
+
         // Check again: a roster change since admission would have missed this connection, which was not yet tracked.
-        let session = self.swarm.behaviour().full.session(peer, connection);
-        let session = session.filter(|_| carrier.is_none_or(|hub| membership.may_carry(&hub)));
-        let Some(session) = session.filter(|session| session.stands(&membership)).cloned() else {
-            self.swarm.close_connection(connection);
-            self.dialling.failed(&mut self.swarm, connection, &DialError::Aborted);
-            return;
+        let is_path_allowed = carrier.is_none_or(|hub| membership.may_carry(&hub));
+        let session = match self.swarm.behaviour().full.session(peer, connection) {
+            Some(session) if is_path_allowed && session.stands(&membership) => session.clone(),
+            _ => {
+                self.swarm.close_connection(connection);
+                self.dialling.failed(&mut self.swarm, connection, &DialError::Aborted);
+                return;
+            }
         };
+
         let hub = session.hub;
         if let Some(carrier) = carrier {
             tracing::info!(%hub, %carrier, "connected through a carrier");
         }
+
         let dialled_by_smaller_id = endpoint.is_dialer() == (self.me < hub);
         let live = EstablishedConnection { since: Instant::now(), peer, session, carrier, dialled_by_smaller_id };
         self.connections.insert(connection, live);
@@ -291,15 +332,17 @@ impl SwarmTask {
 
     /// Puts the hub's best session in the peer table. Prefers a full one, since a stolen, replaced key can still get a limited one.
     fn show(&mut self, hub: HubId) {
-        let of_hub = self.connections.values().filter(|live| live.session.hub == hub);
-        let carrier = of_hub.clone().find_map(|live| live.carrier);
-        let Some(best) = of_hub.max_by_key(|live| (!live.session.limited, live.since)) else {
+        let connections = self.connections.values().filter(|connection| connection.session.hub == hub);
+        let carrier = connections.clone().find_map(|connection| connection.carrier);
+        let Some(best) = connections.max_by_key(|connection| (!connection.session.limited, connection.since)) else {
+            // The hub's last connection has closed.
             if self.peers.remove(&hub).is_some() {
                 self.dialling.schedule.lost(&hub, Instant::now());
                 self.waiting.push_back(NetworkEvent::PeerDown(hub));
             }
             return;
         };
+
         let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
         let peer = Peer { hub, peer: best.peer, limited, roster_version };
         self.peers.update(hub, |details| {
@@ -307,6 +350,8 @@ impl SwarmTask {
             details.carrier = carrier;
         });
         self.dialling.schedule.connected(&hub);
+
+        // Tell the node only if the session is new or has changed.
         if self.peers.insert(peer) != Some(peer) {
             tracing::debug!(%hub, limited = peer.limited, "session established");
             self.waiting.push_back(NetworkEvent::PeerUp(peer));
@@ -318,6 +363,7 @@ impl SwarmTask {
             return self.peers.set_listens(peer_id, true);
         }
         let gossipsub::Event::Message { propagation_source, message_id, message } = event else { return };
+
         let id = <[u8; 32]>::try_from(message_id.0.as_slice()).map(MessageId);
         let has_room = self.waiting.len() < EVENTS_WAITING_MAX;
         match (self.peers.by_peer(&propagation_source), id) {
@@ -344,6 +390,7 @@ impl SwarmTask {
             Ok(peer) => peer,
             Err(refusal) => return self.send_answer(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
         };
+
         let server = self.server.clone();
         self.answers.spawn_boxed(async move {
             let answer = server.call(move |serve| serve.log(&peer, request)).await;
@@ -351,20 +398,26 @@ impl SwarmTask {
         });
     }
 
+    /// Answers a peer's roster request in the background, or passes a response to the caller that waits for it.
     fn on_roster(&mut self, event: Event<RosterRequest, RosterResponse>) {
         let Some((peer, request, channel)) = dispatch(&mut self.roster_requests, event) else { return };
+
         let too_many = match &request {
             RosterRequest::After(_) | RosterRequest::Policy(_) => false,
             RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
             RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
         };
-        let peer = match self.admit(&peer, cost(&request)) {
-            Ok(peer) if !too_many => peer,
-            refused => {
-                let refusal = refused.err().unwrap_or(RequestRejection::Invalid);
+        let admission = match self.admit(&peer, cost(&request)) {
+            Ok(_) if too_many => Err(RequestRejection::Invalid),
+            admission => admission,
+        };
+        let peer = match admission {
+            Ok(peer) => peer,
+            Err(refusal) => {
                 return self.send_answer(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
             }
         };
+
         let server = self.server.clone();
         self.answers.spawn_boxed(async move {
             let answer = server.call(move |serve| serve.roster(&peer, request)).await;
@@ -373,9 +426,9 @@ impl SwarmTask {
     }
 
     /// The requesting peer, if it is within the concurrency and rate limits.
-    fn admit(&self, peer: &PeerId, on: RateLimitedResource) -> Result<Peer, RequestRejection> {
+    fn admit(&self, peer: &PeerId, resource: RateLimitedResource) -> Result<Peer, RequestRejection> {
         let peer = self.peers.by_peer(peer).ok_or(RequestRejection::Busy)?;
-        let is_allowed = self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, on, 1);
+        let is_allowed = self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, resource, 1);
         if is_allowed { Ok(peer) } else { Err(RequestRejection::Busy) }
     }
 
@@ -388,19 +441,14 @@ impl SwarmTask {
         }
     }
 
+    /// Runs a command from a [`NetworkHandle`]. A reply that cannot be sent is dropped, because its caller has
+    /// given up.
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Publish { bytes, reply } => drop(reply.send(self.publish(bytes))),
-            Command::Report { id, from, verdict } => {
-                let acceptance = match verdict {
-                    GossipVerdict::Accept => MessageAcceptance::Accept,
-                    GossipVerdict::Ignore => MessageAcceptance::Ignore,
-                    GossipVerdict::Reject => MessageAcceptance::Reject,
-                };
-                // A disconnected neighbour cannot be scored, but the message can still be forwarded.
-                let source = self.peers.get(&from).map_or(*self.swarm.local_peer_id(), |peer| peer.peer);
-                self.report(&gossipsub::MessageId::from(id.0.to_vec()), &source, acceptance);
-            }
+            Command::Report { id, from, verdict } => self.report_verdict(id, from, verdict),
+
+            // The reply channel is stored until the peer responds. A limited session may only exchange rosters.
             Command::Log { hub, request, reply } => match self.peers.get(&hub) {
                 Some(peer) if peer.limited => drop(reply.send(Err(RequestError::Limited))),
                 Some(peer) => {
@@ -416,9 +464,26 @@ impl SwarmTask {
                 }
                 None => drop(reply.send(Err(RequestError::NotConnected))),
             },
+
             Command::Disconnect { hub } => self.close(|live| live.session.hub == hub),
             Command::ListenAddresses { reply } => drop(reply.send(self.swarm.listeners().cloned().collect())),
         }
+    }
+
+    /// Tells gossipsub whether to forward a message, and how to score the neighbour that sent it.
+    fn report_verdict(&mut self, id: MessageId, from: HubId, verdict: GossipVerdict) {
+        let acceptance = match verdict {
+            GossipVerdict::Accept => MessageAcceptance::Accept,
+            GossipVerdict::Ignore => MessageAcceptance::Ignore,
+            GossipVerdict::Reject => MessageAcceptance::Reject,
+        };
+
+        // A disconnected neighbour cannot be scored, but the message can still be forwarded.
+        let source = match self.peers.get(&from) {
+            Some(neighbour) => neighbour.peer,
+            None => *self.swarm.local_peer_id(),
+        };
+        self.report(&gossipsub::MessageId::from(id.0.to_vec()), &source, acceptance);
     }
 
     fn publish(&mut self, bytes: Vec<u8>) -> Result<(), RequestError> {
@@ -429,42 +494,6 @@ impl SwarmTask {
             Err(_) => Err(RequestError::Overloaded),
         }
     }
-}
-
-/// Starts the tasks that serve streams, carry circuits and compare clocks.
-fn start_services(
-    parts: &NetworkParts,
-    routing: &Routing,
-    network: &NetworkHandle,
-    server: &RequestServer,
-    carried: mpsc::Sender<(Tunnel, Stream)>,
-) -> JoinSet<()> {
-    let me = parts.identity.hub;
-    let mut control = network.control.clone();
-    let mut services = JoinSet::new();
-    for kind in StreamKind::ALL {
-        let server = StreamServer {
-            kind,
-            server: server.clone(),
-            peers: network.peers.clone(),
-            rate_limits: network.rate_limits.clone(),
-            clock: parts.clock.clone(),
-        };
-        if let Ok(incoming) = control.accept(kind.protocol()) {
-            services.spawn_boxed(server.run(incoming));
-        }
-    }
-    if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
-        let carrier = Carrier::new(me, network.clone(), parts.membership.clone(), routing.carrier_bytes_per_s);
-        services.spawn_boxed(carrier.run(incoming));
-    }
-    if routing.use_carriers
-        && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
-    {
-        services.spawn_boxed(carrier::accept(me, network.clone(), parts.membership.clone(), incoming, carried));
-    }
-    services.spawn_boxed(clocks::compare(network.clone(), parts.clock.clone()));
-    services
 }
 
 /// The rate limit that a request counts against. Pushing no suspensions only reads this hub's state, so it gets the higher limit.
@@ -488,6 +517,7 @@ fn dispatch<Req, Resp>(
         Event::OutboundFailure { request_id, error, .. } => (request_id, Err(request_error(&error))),
         _ => return None,
     };
+
     // The caller may have given up.
     let _ = pending.remove(&id)?.send(outcome);
     None

@@ -54,6 +54,22 @@ impl ViewRequest {
     }
 }
 
+/// What keeps one hub's requests from crowding out the others'.
+struct HubLimits {
+    stream_slots: Arc<Semaphore>,
+    /// The earliest time at which its next view is built.
+    next_turn: Arc<Mutex<Instant>>,
+}
+
+impl HubLimits {
+    fn new() -> Self {
+        Self {
+            stream_slots: Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)),
+            next_turn: Arc::new(Mutex::new(Instant::now())),
+        }
+    }
+}
+
 /// Answers other hubs' requests for whole views.
 pub trait ViewHandler: Send + Sync + 'static {
     /// The view's payload, if this hub may have it. May block.
@@ -73,24 +89,27 @@ impl NetworkHandle {
         if is_target { Ok(payload) } else { Err(RequestError::UnexpectedAnswer) }
     }
 
-    /// Serves such requests until the future is dropped. Returns at once if a server is already running.
+    /// Serves other hubs' requests for whole views until the future is dropped. Returns at once if a server is
+    /// already running.
     pub async fn serve_views(&self, handler: Arc<dyn ViewHandler>) {
         let Ok(mut incoming) = self.control.clone().accept(VIEWS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
-        let mut slots = BTreeMap::<HubId, (Arc<Semaphore>, Arc<Mutex<Instant>>)>::new();
-        let responses = Arc::new(Semaphore::new(RESPONSES_MAX));
+        let mut limits_by_hub = BTreeMap::new();
+        let response_slots = Arc::new(Semaphore::new(RESPONSES_MAX));
+
         while let Some((peer, stream)) = incoming.next().await {
+            // Reap finished tasks, so that the set does not grow.
             while running.try_join_next().is_some() {}
-            // Dropping a stream resets it.
-            let hub = self.peers.by_peer(&peer).filter(|peer| !peer.limited).map(|peer| peer.hub);
-            let Some(hub) = hub.filter(|hub| self.rate_limits.allow(*hub, RateLimitedResource::Streams, 1)) else {
+
+            // A stream that is skipped here is dropped, which resets it.
+            let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
+            if !self.rate_limits.allow(hub, RateLimitedResource::Streams, 1) {
                 continue;
-            };
-            let (of_hub, next_turn) = slots.entry(hub).or_insert_with(|| {
-                (Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)), Arc::new(Mutex::new(Instant::now())))
-            });
-            let Ok(slot) = of_hub.clone().try_acquire_owned() else { continue };
-            let serving = serve(handler.clone(), responses.clone(), next_turn.clone(), hub, stream);
+            }
+            let limits = limits_by_hub.entry(hub).or_insert_with(HubLimits::new);
+            let Ok(slot) = limits.stream_slots.clone().try_acquire_owned() else { continue };
+
+            let serving = serve(handler.clone(), response_slots.clone(), limits.next_turn.clone(), hub, stream);
             running.spawn_boxed(async move {
                 if let Err(error) = serving.await {
                     tracing::debug!(%hub, %error, "a request for a whole view ended early");
@@ -110,25 +129,31 @@ async fn exchange(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<u8>,
             length => break length?,
         }
     };
+
     if length != request.target.bytes || length > OBJECT_BYTES_MAX {
         return Err(RequestError::UnexpectedAnswer);
     }
     Ok(frame::read_bytes(stream, length).await?)
 }
 
+/// Answers one request for a whole view (a hub's copy of an object) with its length and its bytes.
 async fn serve(
     handler: Arc<dyn ViewHandler>,
-    responses: Arc<Semaphore>,
+    response_slots: Arc<Semaphore>,
     next_turn: Arc<Mutex<Instant>>,
     hub: HubId,
     mut stream: Stream,
 ) -> Result<(), FrameError> {
     let request: ViewRequest = frame::read_message(&mut stream).await?;
+
+    // The lock serves one hub's requests in turn. The permit bounds the views that are in memory.
     let mut next_turn = next_turn.lock().await;
     tokio::time::sleep_until(*next_turn).await;
-    let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, responses.acquire_owned()).await else {
+    let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, response_slots.acquire_owned()).await else {
         return refuse(&mut stream, RequestRejection::Busy).await;
     };
+
+    // The longer this view takes to build, the longer the hub waits for its next one.
     let start = Instant::now();
     let response = cresset_tasks::spawn_blocking(move || handler.whole_view(hub, &request)).await;
     *next_turn = Instant::now() + start.elapsed() * PAUSE_FACTOR;
@@ -136,6 +161,7 @@ async fn serve(
         Ok(payload) => payload,
         Err(rejection) => return refuse(&mut stream, rejection).await,
     };
+
     frame::put_message(&mut stream, &(payload.len() as u64)).await?;
     let written = tokio::time::timeout(request.timeout(), frame::write_bytes(&mut stream, &payload)).await;
     written.map_err(|_| FrameError::Stalled)??;

@@ -23,11 +23,16 @@ pub(super) fn describe_handshake_error(error: &HandshakeError) -> String {
     match error {
         HandshakeError::Io(cause) => {
             let tls = cause.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-            tls.and_then(describe_tls_error)
-                .map_or_else(|| format!("{error}: {}", describe_io_error(cause)), str::to_owned)
+            match tls.and_then(describe_tls_error) {
+                Some(description) => description.to_owned(),
+                None => format!("{error}: {}", describe_io_error(cause)),
+            }
         }
         HandshakeError::Hello(cause) => cause.to_string(),
-        _ => std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")),
+        _ => match std::error::Error::source(error) {
+            Some(cause) => format!("{error}: {cause}"),
+            None => error.to_string(),
+        },
     }
 }
 

@@ -36,17 +36,17 @@ pub(crate) struct HandshakeCountGuard {
 
 impl HandshakeSlots {
     pub(crate) fn new() -> Self {
-        let places = || Arc::new(Semaphore::new(HANDSHAKES_CONCURRENT_MAX));
-        Self { inbound: places(), outbound: places(), sources: HandshakesPerSource::default() }
+        let new_pool = || Arc::new(Semaphore::new(HANDSHAKES_CONCURRENT_MAX));
+        Self { inbound: new_pool(), outbound: new_pool(), sources: HandshakesPerSource::default() }
     }
 
     /// Waits for a free slot in its direction.
     pub(crate) async fn take(&self, role: Role) -> Result<OwnedSemaphorePermit, HandshakeError> {
-        let places = match role {
+        let slots = match role {
             Role::Dialer => &self.outbound,
             Role::Listener => &self.inbound,
         };
-        places.clone().acquire_owned().await.map_err(|_| HandshakeError::Session)
+        slots.clone().acquire_owned().await.map_err(|_| HandshakeError::Session)
     }
 
     /// Counts an inbound connection. Loopback is exempt, or a local proxy would make all hubs one source.

@@ -65,8 +65,8 @@ impl LocalCredentials {
 
     /// The name of the key that a peer expects; the first key if none matches, which the peer will refuse.
     fn authentication_key(&self, expected: Option<&MlDsa65PublicKey>) -> Option<KeyName> {
-        let fitting = self.authentication_keys.iter().find(|(public, _)| Some(public) == expected);
-        fitting.or(self.authentication_keys.first()).map(|(_, name)| name.clone())
+        let matching = self.authentication_keys.iter().find(|(public, _)| Some(public) == expected);
+        matching.or(self.authentication_keys.first()).map(|(_, name)| name.clone())
     }
 
     async fn sign(&self, name: KeyName, message: Vec<u8>) -> Result<MlDsa65Signature, HandshakeError> {
@@ -83,14 +83,14 @@ impl Handshaker {
         clock: Clock,
         verifier: Arc<dyn SignatureVerifier + Send + Sync>,
     ) -> Result<Self, TlsError> {
-        let presence = LocalCredentials::new(identity, membership.clone(), clock.clone())?;
-        Ok(Self { presence: RwLock::new(Arc::new(presence)), membership, clock, verifier })
+        let credentials = LocalCredentials::new(identity, membership.clone(), clock.clone())?;
+        Ok(Self { presence: RwLock::new(Arc::new(credentials)), membership, clock, verifier })
     }
 
     /// Presents another certificate or other keys from the next handshake on.
     pub(crate) fn present(&self, identity: &Identity) -> Result<(), TlsError> {
-        let presence = LocalCredentials::new(identity, self.membership.clone(), self.clock.clone())?;
-        *self.presence.write() = Arc::new(presence);
+        let credentials = LocalCredentials::new(identity, self.membership.clone(), self.clock.clone())?;
+        *self.presence.write() = Arc::new(credentials);
         Ok(())
     }
 
@@ -98,13 +98,13 @@ impl Handshaker {
         self.presence.read().clone()
     }
 
-    /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for `client_hello` and `answer`.
+    /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for the listener's two steps.
     pub(crate) async fn dial<S: Socket>(&self, stream: S) -> HandshakeResult<S> {
         // rustls requires a server name. It is neither sent (SNI is off) nor checked.
         let name = ServerName::try_from("hub.invalid").map_err(|_| HandshakeError::Session)?;
-        let presence = self.presence();
-        let tls = TlsConnector::from(presence.configs.client.clone()).connect(name, stream).await?;
-        self.greet(tls.into(), Role::Dialer, &presence).await
+        let credentials = self.presence();
+        let tls = TlsConnector::from(credentials.configs.client.clone()).connect(name, stream).await?;
+        self.greet(tls.into(), Role::Dialer, &credentials).await
     }
 
     /// Reads the ClientHello. Costs no cryptography.
@@ -114,9 +114,9 @@ impl Handshaker {
 
     /// Runs the rest of TLS and the hello as the listener.
     pub(crate) async fn answer<S: Socket>(&self, client: StartHandshake<S>) -> HandshakeResult<S> {
-        let presence = self.presence();
-        let tls = client.into_stream(presence.configs.server.clone()).await?;
-        self.greet(tls.into(), Role::Listener, &presence).await
+        let credentials = self.presence();
+        let tls = client.into_stream(credentials.configs.server.clone()).await?;
+        self.greet(tls.into(), Role::Listener, &credentials).await
     }
 
     async fn greet<S: Socket>(&self, mut tls: TlsStream<S>, role: Role, own: &LocalCredentials) -> HandshakeResult<S> {
@@ -124,6 +124,7 @@ impl Handshaker {
         let membership = self.membership.borrow().clone();
         let (hello, body) = Hello::start(membership, role, exporter, own.hub, own.own_key, peer);
         let outcome = self.exchange(&mut tls, role, hello, &body, own).await;
+
         // Best effort: tell the peer's operator the reason, and ignore write errors.
         if let Err(HandshakeError::Hello(reason)) = &outcome
             && !matches!(reason, HelloError::Refused { .. })
@@ -134,28 +135,38 @@ impl Handshaker {
         Ok((outcome?, tls))
     }
 
+    /// Authenticates both ends: each sends its identity (`body`), and then a signature over the TLS session (its
+    /// proof).
     async fn exchange<S: Socket>(
         &self,
         tls: &mut TlsStream<S>,
         role: Role,
         hello: Hello,
         body: &[u8],
-        presence: &LocalCredentials,
+        credentials: &LocalCredentials,
     ) -> Result<AuthenticatedPeer, HandshakeError> {
         // Bodies are small enough for any socket buffer, so sending first on both sides cannot deadlock.
         write_frame(tls, body).await?;
-        let agreed = hello.on_body(&read_frame(tls).await?, (self.clock)())?;
+        let peer_body = read_frame(tls).await?;
+        let agreed = hello.on_body(&peer_body, (self.clock)())?;
+
         let message = agreed.message_to_sign();
-        let key = presence.authentication_key(agreed.own_authentication_key()).ok_or(HandshakeError::Session)?;
+        let key = credentials.authentication_key(agreed.own_authentication_key()).ok_or(HandshakeError::Session)?;
+
+        // The dialer goes first. The listener signs only for a verified peer, so its proof also means "accepted".
         match role {
             Role::Dialer => {
-                let proof = HelloAgreed::proof(presence.sign(key, message).await?);
+                let proof = HelloAgreed::proof(credentials.sign(key, message).await?);
                 write_frame(tls, &proof).await?;
-                Ok(agreed.on_proof(&read_frame(tls).await?, &*self.verifier)?)
+
+                let peer_proof = read_frame(tls).await?;
+                Ok(agreed.on_proof(&peer_proof, &*self.verifier)?)
             }
             Role::Listener => {
-                let peer = agreed.on_proof(&read_frame(tls).await?, &*self.verifier)?;
-                let proof = HelloAgreed::proof(presence.sign(key, message).await?);
+                let peer_proof = read_frame(tls).await?;
+                let peer = agreed.on_proof(&peer_proof, &*self.verifier)?;
+
+                let proof = HelloAgreed::proof(credentials.sign(key, message).await?);
                 write_frame(tls, &proof).await?;
                 Ok(peer)
             }
@@ -169,17 +180,19 @@ fn session_facts<S>(tls: &TlsStream<S>) -> Result<(ShownCertificate, [u8; EXPORT
     if common.alpn_protocol() != Some(ALPN) {
         return Err(HandshakeError::Alpn);
     }
+
     let chain = common.peer_certificates().unwrap_or_default();
     if chain.len() > CERTIFICATE_CHAIN_MAX {
         return Err(HandshakeError::Session);
     }
-    let shown = ShownCertificate::read(chain.first().ok_or(HandshakeError::Session)?)?;
-    let blank = [0; EXPORTER_BYTES];
+    let certificate = ShownCertificate::read(chain.first().ok_or(HandshakeError::Session)?)?;
+
+    let buffer = [0; EXPORTER_BYTES];
     let exporter = match tls {
-        TlsStream::Client(stream) => stream.get_ref().1.export_keying_material(blank, EXPORTER_LABEL, None),
-        TlsStream::Server(stream) => stream.get_ref().1.export_keying_material(blank, EXPORTER_LABEL, None),
+        TlsStream::Client(stream) => stream.get_ref().1.export_keying_material(buffer, EXPORTER_LABEL, None),
+        TlsStream::Server(stream) => stream.get_ref().1.export_keying_material(buffer, EXPORTER_LABEL, None),
     };
-    Ok((shown, exporter.map_err(|_| HandshakeError::Session)?))
+    Ok((certificate, exporter.map_err(|_| HandshakeError::Session)?))
 }
 
 /// Length as u32 big-endian, then that many bytes.
@@ -196,6 +209,7 @@ async fn read_frame<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Vec<u8>, Han
     if length > HELLO_FRAME_BYTES_MAX {
         return Err(HandshakeError::FrameTooLarge { length });
     }
+
     let mut frame = vec![0; length];
     stream.read_exact(&mut frame).await?;
     Ok(frame)

@@ -16,7 +16,7 @@ use minicbor::{Decode, Encode};
 use std::sync::Arc;
 use thiserror::Error;
 
-use super::membership::{Membership, SUPPORTED_VERSIONS, sha256};
+use super::membership::{Member, Membership, SUPPORTED_VERSIONS, sha256};
 use super::revocation::Serial;
 use super::tls::ShownCertificate;
 
@@ -159,6 +159,8 @@ impl Hello {
             roster_version: membership.version,
             roster_digest: membership.digest,
         });
+
+        // Keep the exact bytes that we send: our signature in the second frame covers them.
         let ShownCertificate { key: peer_key, serial: peer_certificate } = peer;
         let session = HelloSession {
             membership,
@@ -173,40 +175,28 @@ impl Hello {
         (Self { session }, body)
     }
 
-    /// Processes the peer's first frame, which is not yet authenticated.
+    /// Checks the identity that the peer claims in its first frame, and decides whether the session will be full or
+    /// limited to roster updates. The claim is authenticated later, by [`HelloAgreed::on_proof`].
     pub fn on_body(self, frame: &[u8], now: UnixSeconds) -> Result<HelloAgreed, HelloError> {
         let membership = &self.session.membership;
         let body: HelloBody = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
-        if body.suite != membership.suite {
-            return Err(HelloError::Suite);
-        }
-        if body.consortium != membership.consortium {
-            return Err(HelloError::Consortium { offered: body.consortium });
-        }
-        let member = membership.hub(&body.hub).ok_or(HelloError::UnknownHub { hub: body.hub })?;
-        if body.hub == self.session.own_hub || self.session.peer_key == self.session.own_key {
-            return Err(HelloError::Reflected);
-        }
-        // The key proven in TLS must belong to the hub that the body names.
-        if !member.tls_keys.contains(&self.session.peer_key) {
-            return Err(HelloError::KeyOfAnother { hub: body.hub });
-        }
-        if !member.may_connect() {
-            return Err(HelloError::NotAdmitted { hub: body.hub });
-        }
+        let member = self.session.check_identity(&body)?;
         let version = agree(SUPPORTED_VERSIONS, body.versions)
             .ok_or(HelloError::Versions { min: body.versions.min, max: body.versions.max })?;
+        self.session.check_key_age(&body, now)?;
+
+        // An outdated or suspended hub still gets the roster, so that it can tell its operator why it is cut off.
         let roster = relate(membership, &body);
-        let replaced = membership.replaced_at(&body.hub, body.roster_version);
-        if replaced.is_some_and(|at| now.0.saturating_sub(at.0) > FORMER_KEY_SECONDS_MAX) {
-            return Err(HelloError::FormerKey { hub: body.hub });
-        }
         let is_revoked = membership.revocations().refuses(&self.session.peer_certificate, membership.version);
-        // A hub with outdated software still gets the roster, so that it can tell its operator why it is cut off.
         let is_too_old = version < membership.versions.min;
         let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked || is_too_old;
-        let key_of = |hub: &HubId| membership.authentication_key(hub, body.roster_version).cloned();
-        let own_authentication_key = key_of(&self.session.own_hub);
+
+        // Both ends take the keys from the older of their two rosters, which both of them know.
+        let own_authentication_key = membership.authentication_key(&self.session.own_hub, body.roster_version).cloned();
+        let Some(peer_authentication_key) = membership.authentication_key(&body.hub, body.roster_version) else {
+            return Err(HelloError::UnknownHub { hub: body.hub });
+        };
+
         let peer = AuthenticatedPeer {
             hub: body.hub,
             key: self.session.peer_key,
@@ -215,7 +205,7 @@ impl Hello {
             roster,
             roster_version: body.roster_version,
             roster_digest: body.roster_digest,
-            authentication_key: key_of(&body.hub).ok_or(HelloError::UnknownHub { hub: body.hub })?,
+            authentication_key: peer_authentication_key.clone(),
             limited,
         };
         Ok(HelloAgreed { peer_body_digest: sha256(frame), peer, own_authentication_key, session: self.session })
@@ -225,10 +215,10 @@ impl Hello {
 impl HelloAgreed {
     /// The bytes that our authentication key signs.
     pub fn message_to_sign(&self) -> Vec<u8> {
-        let s = &self.session;
-        let own = (&s.own_hub, &s.own_key);
-        let peer = (&self.peer.hub, &s.peer_key);
-        s.message(s.role, own, peer, &sha256(&s.body))
+        let session = &self.session;
+        let own = (&session.own_hub, &session.own_key);
+        let peer = (&self.peer.hub, &session.peer_key);
+        session.message(session.role, own, peer, &sha256(&session.body))
     }
 
     /// The key with which the peer will verify our proof, or `None` if our roster does not list us.
@@ -252,10 +242,11 @@ impl HelloAgreed {
             (None, Some(code)) => return Err(HelloError::Refused { reason: refusal_text(code) }),
             _ => return Err(HelloError::Proof),
         };
-        let s = &self.session;
-        let own = (&s.own_hub, &s.own_key);
-        let peer = (&self.peer.hub, &s.peer_key);
-        let message = s.message(s.role.peer(), peer, own, &self.peer_body_digest);
+
+        let session = &self.session;
+        let own = (&session.own_hub, &session.own_key);
+        let peer = (&self.peer.hub, &session.peer_key);
+        let message = session.message(session.role.peer(), peer, own, &self.peer_body_digest);
         if verifier.verify_ml_dsa_65(&self.peer.authentication_key, &message, &signature) {
             Ok(self.peer)
         } else {
@@ -269,25 +260,67 @@ impl AuthenticatedPeer {
     /// version alone does not end a session, because the peer will catch up.
     pub fn stands(&self, membership: &Membership) -> bool {
         let Some(member) = membership.hub(&self.hub) else { return false };
+
         // A full session needs the current roster's key; a limited one needs the key of the peer's roster version.
-        let known = if self.limited { self.roster_version } else { membership.version };
-        let admitted = member.may_connect()
+        let key_version = if self.limited { self.roster_version } else { membership.version };
+        let is_admitted = member.may_connect()
             && member.tls_keys.contains(&self.key)
-            && membership.authentication_key(&self.hub, known) == Some(&self.authentication_key);
+            && membership.authentication_key(&self.hub, key_version) == Some(&self.authentication_key);
+        if !is_admitted {
+            return false;
+        }
+
         let is_revoked = membership.revocations().refuses(&self.certificate, membership.version);
-        let active = member.status == HubStatus::Active && !is_revoked && self.version >= membership.versions.min;
-        let shown = (self.roster_version, self.roster_digest);
-        let same = shown == (membership.version, membership.digest);
-        let full_is_wrong = !active || (self.roster_version >= membership.version && !same);
+        let is_active = member.status == HubStatus::Active && !is_revoked && self.version >= membership.versions.min;
+        let has_same_roster = self.roster_version == membership.version && self.roster_digest == membership.digest;
+        if !self.limited {
+            return is_active && (has_same_roster || self.roster_version < membership.version);
+        }
+
         // End a limited session if a new hello could give a full one: the peer is active again, or our rosters now match. If we
         // have overtaken the peer's roster, the peer may have advanced too, which only a new hello reveals.
-        let has_passed = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
-        let limited_is_wrong = active && (self.roster == RosterRelation::Same || same || has_passed);
-        admitted && !(if self.limited { limited_is_wrong } else { full_is_wrong })
+        let is_overtaken = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
+        let could_be_full = is_active && (self.roster == RosterRelation::Same || has_same_roster || is_overtaken);
+        !could_be_full
     }
 }
 
 impl HelloSession {
+    /// Returns the hub that `body` names, if it is another admitted member and holds this session's TLS key.
+    fn check_identity(&self, body: &HelloBody) -> Result<&Member, HelloError> {
+        if body.suite != self.membership.suite {
+            return Err(HelloError::Suite);
+        }
+        if body.consortium != self.membership.consortium {
+            return Err(HelloError::Consortium { offered: body.consortium });
+        }
+
+        let member = self.membership.hub(&body.hub).ok_or(HelloError::UnknownHub { hub: body.hub })?;
+        if body.hub == self.own_hub || self.peer_key == self.own_key {
+            return Err(HelloError::Reflected);
+        }
+
+        // The key proven in TLS must belong to the hub that the body names.
+        if !member.tls_keys.contains(&self.peer_key) {
+            return Err(HelloError::KeyOfAnother { hub: body.hub });
+        }
+        if !member.may_connect() {
+            return Err(HelloError::NotAdmitted { hub: body.hub });
+        }
+
+        Ok(member)
+    }
+
+    /// Refuses a peer whose roster version selects an authentication key that was replaced too long ago.
+    fn check_key_age(&self, body: &HelloBody, now: UnixSeconds) -> Result<(), HelloError> {
+        if let Some(replaced_at) = self.membership.replaced_at(&body.hub, body.roster_version)
+            && now.0.saturating_sub(replaced_at.0) > FORMER_KEY_SECONDS_MAX
+        {
+            return Err(HelloError::FormerKey { hub: body.hub });
+        }
+        Ok(())
+    }
+
     /// label || suite || consortium || exporter || role || signer's hub || other hub || signer's key || other key ||
     /// SHA-256(signer's body). All parts have fixed lengths.
     fn message(

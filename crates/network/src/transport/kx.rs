@@ -112,7 +112,7 @@ mod tests {
     fn a_share_of_another_length_is_refused() {
         let share = SECP384R1_MLKEM1024.start().unwrap().pub_key().to_vec();
         for len in [0, POINT_BYTES, MLKEM1024_BYTES, share.len() - 1] {
-            assert!(SECP384R1_MLKEM1024.start_and_complete(&share[..len]).is_err(), "{len}");
+            assert_eq!(SECP384R1_MLKEM1024.start_and_complete(&share[..len]).err(), Some(BAD_SHARE), "{len}");
         }
         assert!(SECP384R1_MLKEM1024.start().unwrap().hybrid_component().is_none());
     }

@@ -89,15 +89,25 @@ impl Membership {
         roster: &RosterBody,
         root: &CertificateDer<'_>,
     ) -> Result<Self, MembershipError> {
+        // The signed roster pins the root by its digest, so a swapped certificate file is not trusted.
         if sha256(root) != roster.root_certificate {
             return Err(MembershipError::WrongRoot);
         }
         let trust = TrustStore::new(root).map_err(|_| MembershipError::BadRoot)?;
+
         let suite = *roster.suites.first().ok_or(MembershipError::NoSuite)?;
         let versions = intersect(SUPPORTED_VERSIONS, roster.versions)
             .ok_or(MembershipError::NoCommonVersion { min: roster.versions.min, max: roster.versions.max })?;
+
+        // TLS reveals only the peer's key, so hubs are also indexed by key.
         let hubs: BTreeMap<_, _> = roster.hubs.iter().map(|hub| (hub.id, Member::from_entry(hub))).collect();
-        let by_key = hubs.values().flat_map(|hub| hub.tls_keys.iter().map(|key| (*key, hub.hub))).collect();
+        let mut by_key = BTreeMap::new();
+        for member in hubs.values() {
+            for key in &member.tls_keys {
+                by_key.insert(*key, member.hub);
+            }
+        }
+
         Ok(Self {
             consortium,
             suite,
@@ -121,12 +131,13 @@ impl Membership {
         let Some(current) = chain.ca_certificates() else {
             return Self::new(roster.consortium(), roster.digest(), roster.body(), stored_root);
         };
+
         let root = CertificateDer::from(current.root.as_slice());
         let mut membership = Self::new(roster.consortium(), roster.digest(), roster.body(), &root)?;
         membership.trust.add_intermediate(&current.issuing);
-        if let Some((replacing, terms)) = chain.root_replacements().pop() {
+        if let Some((replacing, handover)) = chain.root_replacements().pop() {
             let until = UnixSeconds(replacing.body().issued.0.saturating_add(ROOT_OVERLAP_SECONDS));
-            membership.trust.add_replaced(&terms.old, until).map_err(|_| MembershipError::BadRoot)?;
+            membership.trust.add_replaced(&handover.old, until).map_err(|_| MembershipError::BadRoot)?;
         }
         Ok(membership)
     }
@@ -136,12 +147,16 @@ impl Membership {
         let mut listed: BTreeMap<HubId, &MlDsa65PublicKey> = BTreeMap::new();
         for roster in earlier.into_iter().filter(|roster| roster.version <= self.version) {
             for hub in &roster.hubs {
-                let before = listed.insert(hub.id, &hub.authentication_key);
-                let replaced = before.filter(|before| **before != hub.authentication_key);
-                if let Some((before, member)) = replaced.zip(self.hubs.get_mut(&hub.id)) {
-                    let replaced_by = roster.version;
-                    let replaced_at = roster.issued;
-                    member.former_authentication_keys.push(FormerKey { key: before.clone(), replaced_by, replaced_at });
+                if let Some(previous_key) = listed.insert(hub.id, &hub.authentication_key)
+                    && *previous_key != hub.authentication_key
+                    && let Some(member) = self.hubs.get_mut(&hub.id)
+                {
+                    let former = FormerKey {
+                        key: previous_key.clone(),
+                        replaced_by: roster.version,
+                        replaced_at: roster.issued,
+                    };
+                    member.former_authentication_keys.push(former);
                 }
             }
         }
@@ -171,8 +186,8 @@ impl Membership {
 
     /// Overrides each hub's status, to apply suspensions and blocks.
     #[must_use]
-    pub fn restrict(mut self, standing: impl Fn(&Member) -> HubStatus) -> Self {
-        self.hubs.values_mut().for_each(|member| member.status = standing(member));
+    pub fn restrict(mut self, status_of: impl Fn(&Member) -> HubStatus) -> Self {
+        self.hubs.values_mut().for_each(|member| member.status = status_of(member));
         self
     }
 
@@ -231,7 +246,10 @@ pub fn peer_id(key: &SpkiDigest) -> PeerId {
 /// Undoes [`peer_id`].
 pub fn key_of_peer(peer: &PeerId) -> Option<SpkiDigest> {
     let multihash: &Multihash<64> = peer.as_ref();
-    (multihash.code() == SHA2_256).then(|| SpkiDigest::try_from(multihash.digest()).ok()).flatten()
+    if multihash.code() != SHA2_256 {
+        return None;
+    }
+    SpkiDigest::try_from(multihash.digest()).ok()
 }
 
 /// Multicodec of SHA-256.

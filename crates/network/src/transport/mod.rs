@@ -70,6 +70,8 @@ pub(crate) struct BuiltTransport {
     pub(crate) handshaker: Arc<Handshaker>,
 }
 
+/// Builds the libp2p transport: TCP or a tunnel, then authentication, then multiplexing. Each authenticated peer is
+/// put into `sessions`.
 pub(crate) fn build(
     identity: &Identity,
     membership: MembershipReader,
@@ -79,42 +81,58 @@ pub(crate) fn build(
     tunnels: TunnelTransport,
 ) -> Result<BuiltTransport, TlsError> {
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
-    let greeter = handshaker.clone();
+    let shared_handshaker = handshaker.clone();
     let own_key = handshaker.presence().own_key;
-    let places = connection_limit::HandshakeSlots::new();
+    let slots = connection_limit::HandshakeSlots::new();
+
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-    let tcp = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT).map_err(|error| {
-        let error = match error {
-            TransportTimeoutError::Timeout => io::Error::from(io::ErrorKind::TimedOut),
-            TransportTimeoutError::TimerError(error) | TransportTimeoutError::Other(error) => error,
-        };
-        io::Error::other(describe_io_error(&error))
-    });
+    let tcp = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT).map_err(connect_error);
+
+    // A proxy or carrier is not trusted, so tunnels get the same handshake as direct connections.
     let transport = tunnels
         .or_transport(tcp)
         .and_then(move |stream, endpoint| {
-            upgrade(greeter.clone(), places.clone(), sessions.clone(), stream, endpoint)
+            upgrade(shared_handshaker.clone(), slots.clone(), sessions.clone(), stream, endpoint)
                 .map_err(|error| io::Error::other(causes::describe_handshake_error(&error)))
         })
         .boxed();
+
     Ok(BuiltTransport { transport, peer: peer_id(&own_key), handshaker })
 }
 
+/// Puts a failed TCP connection into words for an operator.
+fn connect_error(error: TransportTimeoutError<io::Error>) -> io::Error {
+    let cause = match error {
+        TransportTimeoutError::Timeout => io::Error::from(io::ErrorKind::TimedOut),
+        TransportTimeoutError::TimerError(cause) | TransportTimeoutError::Other(cause) => cause,
+    };
+    io::Error::other(describe_io_error(&cause))
+}
+
+/// Authenticates the peer on a raw stream within the handshake's time limit, and starts the yamux multiplexer on
+/// it.
 async fn upgrade<S: handshake::Socket + 'static>(
     handshaker: Arc<Handshaker>,
-    places: connection_limit::HandshakeSlots,
+    slots: connection_limit::HandshakeSlots,
     sessions: CompletedHellos,
     stream: S,
     endpoint: ConnectedPoint,
 ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
     let role = if endpoint.is_dialer() { Role::Dialer } else { Role::Listener };
     let stream = idle::IdleTimeout::new(BufReader::with_capacity(BUFFER_BYTES, stream), IDLE_TIMEOUT);
-    let handshake = authenticate(&handshaker, &places, stream, &endpoint);
+
+    let handshake = authenticate(&handshaker, &slots, stream, &endpoint);
     let outcome = tokio::time::timeout(Duration::from_secs(HANDSHAKE_SECONDS_MAX), handshake).await;
-    let (session, tls) = outcome.map_err(|_| HandshakeError::TimedOut).flatten().inspect_err(|error| {
-        let cause = std::error::Error::source(error).map(ToString::to_string);
-        tracing::debug!(?role, %error, cause, "connection refused");
-    })?;
+    let (session, tls) = match outcome.unwrap_or(Err(HandshakeError::TimedOut)) {
+        Ok(authenticated) => authenticated,
+        Err(error) => {
+            let cause = std::error::Error::source(&error).map(ToString::to_string);
+            tracing::debug!(?role, %error, cause, "connection refused");
+            return Err(error);
+        }
+    };
+
+    // Yamux is fixed by the TLS handshake (ALPN), so there is no protocol name to negotiate.
     let tls = coalesce::CoalescingStream::new(tls, BUFFER_BYTES);
     let mut config = yamux::Config::default();
     config.set_max_num_streams(STREAMS_PER_CONNECTION_MAX);
@@ -122,6 +140,8 @@ async fn upgrade<S: handshake::Socket + 'static>(
         Role::Dialer => config.upgrade_outbound(tls, "").await?,
         Role::Listener => config.upgrade_inbound(tls, "").await?,
     };
+
+    // A libp2p transport yields only a peer id. The swarm takes the rest from `sessions`.
     let peer = peer_id(&session.key);
     sessions.insert(ConnectionRoute::from(&endpoint), session);
     Ok((peer, StreamMuxerBox::new(muxer)))
@@ -130,20 +150,22 @@ async fn upgrade<S: handshake::Socket + 'static>(
 /// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.
 async fn authenticate<S: handshake::Socket>(
     handshaker: &Handshaker,
-    places: &connection_limit::HandshakeSlots,
+    slots: &connection_limit::HandshakeSlots,
     stream: S,
     endpoint: &ConnectedPoint,
 ) -> handshake::HandshakeResult<S> {
     let ConnectedPoint::Listener { send_back_addr, .. } = endpoint else {
-        let _place = places.take(Role::Dialer).await?;
+        let _slot = slots.take(Role::Dialer).await?;
         return handshaker.dial(stream).await;
     };
-    let _counted = places.count(send_back_addr)?;
+
+    let _source_guard = slots.count(send_back_addr)?;
     // A silent sender takes no handshake slot.
     let limit = Duration::from_secs(CLIENT_HELLO_SECONDS_MAX);
     let client = tokio::time::timeout(limit, handshaker.client_hello(stream)).await;
     let client = client.map_err(|_| HandshakeError::TimedOut).flatten()?;
-    let _place = places.take(Role::Listener).await?;
+
+    let _slot = slots.take(Role::Listener).await?;
     handshaker.answer(client).await
 }
 

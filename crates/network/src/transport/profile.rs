@@ -45,26 +45,32 @@ impl<'a> CertificateProfile<'a> {
     pub(crate) fn check_leaf(&self, leaf: &CertificateDer<'_>, now: UnixTime) -> Result<(), ProfileError> {
         let certificate = self.parse(leaf)?;
         let tbs = certificate.tbs_certificate();
-        let from = tbs.validity().not_before;
-        let until = tbs.validity().not_after;
-        if now.as_secs() < from.to_unix_duration().as_secs() || now.as_secs() > until.to_unix_duration().as_secs() {
+
+        let not_before = tbs.validity().not_before.to_unix_duration().as_secs();
+        let not_after = tbs.validity().not_after.to_unix_duration().as_secs();
+        if now.as_secs() < not_before || now.as_secs() > not_after {
             return Err(ProfileError::Validity);
         }
-        let (_, names) = tbs.get_extension::<SubjectAltName>().ok().flatten().ok_or(ProfileError::Name)?;
+
+        // A required extension that is malformed is refused like a missing one.
+        let Ok(Some((_, names))) = tbs.get_extension::<SubjectAltName>() else { return Err(ProfileError::Name) };
         if !(self.is_name)(&names) {
             return Err(ProfileError::Name);
         }
-        let usages = tbs.get_extension::<ExtendedKeyUsage>().ok().flatten();
-        let (is_critical, usages) = usages.ok_or(ProfileError::ExtendedKeyUsage)?;
-        let mut usages = usages.0;
-        usages.sort();
-        if is_critical || usages != self.purposes {
+
+        let Ok(Some((is_critical, ExtendedKeyUsage(mut purposes)))) = tbs.get_extension::<ExtendedKeyUsage>() else {
+            return Err(ProfileError::ExtendedKeyUsage);
+        };
+        purposes.sort();
+        if is_critical || purposes != self.purposes {
             return Err(ProfileError::ExtendedKeyUsage);
         }
-        let (_, usage) = tbs.get_extension::<KeyUsage>().ok().flatten().ok_or(ProfileError::KeyUsage)?;
+
+        let Ok(Some((_, usage))) = tbs.get_extension::<KeyUsage>() else { return Err(ProfileError::KeyUsage) };
         if usage.0 != KeyUsages::DigitalSignature {
             return Err(ProfileError::KeyUsage);
         }
+
         // An absent extension means "not a CA". A CA key must never authenticate a hub.
         match tbs.get_extension::<BasicConstraints>() {
             Ok(None) => Ok(()),
@@ -88,15 +94,17 @@ impl<'a> CertificateProfile<'a> {
     ) -> Result<(), ProfileError> {
         let path = leaf.verify_for_usage(self.algorithms, roots.anchors, intermediates, now, role, None, None);
         let path = path.map_err(|_| ProfileError::Path)?;
-        let mut below = self.parse(&leaf.der())?;
+
+        let mut subject = self.parse(&leaf.der())?;
         for issuer in path.intermediate_certificates() {
             let issuer = self.parse(&issuer.der())?;
-            check_issuer(&issuer, &below)?;
-            below = issuer;
+            check_issuer(&issuer, &subject)?;
+            subject = issuer;
         }
+
         let root = roots.certificate(path.anchor()).ok_or(ProfileError::Path)?;
         let root = self.parse(root)?;
-        check_issuer(&root, &below)?;
+        check_issuer(&root, &subject)?;
         check_root(&root)
     }
 
@@ -113,6 +121,7 @@ impl<'a> CertificateProfile<'a> {
         if tbs.signature() != certificate.signature_algorithm() {
             return Err(ProfileError::Encoding);
         }
+
         let mut extensions = tbs.extensions().into_iter().flatten();
         // webpki checks this for the certificates in a path, but not for the root.
         if extensions.any(|extension| extension.critical && !UNDERSTOOD.contains(&extension.extn_id)) {
@@ -130,10 +139,14 @@ pub(crate) struct Roots<'a> {
 
 impl Roots<'_> {
     fn certificate(&self, anchor: &TrustAnchor<'_>) -> Option<&CertificateDer<'_>> {
-        let is_it = |known: &TrustAnchor<'_>| {
+        let is_same_anchor = |known: &TrustAnchor<'_>| {
             (&known.subject, &known.subject_public_key_info) == (&anchor.subject, &anchor.subject_public_key_info)
         };
-        self.certificates.iter().zip(self.anchors).find(|(_, known)| is_it(known)).map(|(certificate, _)| certificate)
+        self.certificates
+            .iter()
+            .zip(self.anchors)
+            .find(|(_, known)| is_same_anchor(known))
+            .map(|(certificate, _)| certificate)
     }
 }
 
@@ -148,20 +161,22 @@ fn is_p384(key: &SubjectPublicKeyInfoOwned) -> bool {
 }
 
 /// RFC 5280 sections 4.1.2.6, 4.2.1.1 to 4.2.1.3 and 4.2.1.9: what makes a certificate the issuer of another.
-fn check_issuer(issuer: &Certificate, below: &Certificate) -> Result<(), ProfileError> {
+fn check_issuer(issuer: &Certificate, subject: &Certificate) -> Result<(), ProfileError> {
     let tbs = issuer.tbs_certificate();
     let constraints = tbs.get_extension::<BasicConstraints>().ok().flatten();
     let usage = tbs.get_extension::<KeyUsage>().ok().flatten();
     let may_sign = constraints.is_some_and(|(critical, constraints)| critical && constraints.ca)
         && usage.is_some_and(|(_, usage)| usage.key_cert_sign())
         && !tbs.subject().is_empty();
+
     // Certificate policies are not evaluated, so policy constraints are rejected.
     if !may_sign || !matches!(tbs.get_extension::<PolicyConstraints>(), Ok(None)) || !has_valid_name_constraints(issuer)
     {
         return Err(ProfileError::Issuer);
     }
+
     let key = subject_key(issuer)?.ok_or(ProfileError::KeyIdentifier)?;
-    if authority_key(below)? == Some(key) { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
+    if authority_key(subject)? == Some(key) { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
 }
 
 /// RFC 5280 section 4.2.1.10: name constraints must not be empty, and DNS names must not start with a dot.
@@ -186,6 +201,7 @@ fn check_root(root: &Certificate) -> Result<(), ProfileError> {
     if tbs.issuer() != tbs.subject() {
         return Ok(());
     }
+
     let own = subject_key(root)?;
     let named = authority_key(root)?;
     if named.is_none() || named == own { Ok(()) } else { Err(ProfileError::KeyIdentifier) }

@@ -97,30 +97,35 @@ impl RevocationList {
         let list = CertificateList::from_der(der).map_err(|_| ListError::Encoding)?;
         let issuer = Certificate::from_der(issuer).map_err(|_| ListError::Issuer)?;
         check_signature(&list, &issuer, algorithms)?;
+
         let tbs = list.tbs_cert_list;
         let extensions = tbs.crl_extensions.unwrap_or_default();
         if extensions.iter().any(|extension| extension.critical) {
             return Err(ListError::Partial);
         }
         let number = extension::<CrlNumber>(&extensions).ok_or(ListError::Number)?;
-        let named = extension::<AuthorityKeyIdentifier>(&extensions).and_then(|authority| authority.key_identifier);
-        let own = issuer.tbs_certificate().get_extension::<SubjectKeyIdentifier>().ok().flatten();
-        if named.is_none() || named != own.map(|(_, own)| own.0) {
+
+        // CAs can share a name, so the list must also identify the issuer's key.
+        let authority = extension::<AuthorityKeyIdentifier>(&extensions).ok_or(ListError::Issuer)?;
+        let Ok(Some((_, issuer_key_id))) = issuer.tbs_certificate().get_extension::<SubjectKeyIdentifier>() else {
+            return Err(ListError::Issuer);
+        };
+        if authority.key_identifier != Some(issuer_key_id.0) {
             return Err(ListError::Issuer);
         }
+
         if tbs.this_update.to_unix_duration().as_secs() > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
             return Err(ListError::FromTheFuture);
         }
         let next_update = tbs.next_update.ok_or(ListError::NextUpdate)?.to_unix_duration().as_secs();
-        let revoked = tbs.revoked_certificates.unwrap_or_default();
-        let entry = |one: &x509_cert::crl::RevokedCert| {
-            (Serial::new(one.serial_number.as_bytes()), UnixSeconds(one.revocation_date.to_unix_duration().as_secs()))
-        };
-        Ok(Self {
-            number: Serial::new(number.0.as_bytes()),
-            next_update: UnixSeconds(next_update),
-            entries: revoked.iter().map(entry).collect(),
-        })
+
+        let mut entries = Vec::new();
+        for revoked in tbs.revoked_certificates.unwrap_or_default() {
+            let revoked_at = UnixSeconds(revoked.revocation_date.to_unix_duration().as_secs());
+            entries.push((Serial::new(revoked.serial_number.as_bytes()), revoked_at));
+        }
+
+        Ok(Self { number: Serial::new(number.0.as_bytes()), next_update: UnixSeconds(next_update), entries })
     }
 
     /// Whether this CRL has a higher CRLNumber than `other`.
@@ -129,6 +134,7 @@ impl RevocationList {
     }
 }
 
+/// Checks that `issuer` may sign revocation lists, and has signed `list` with one of `algorithms`.
 fn check_signature(
     list: &CertificateList,
     issuer: &Certificate,
@@ -136,6 +142,7 @@ fn check_signature(
 ) -> Result<(), ListError> {
     let tbs = &list.tbs_cert_list;
     let issuer = issuer.tbs_certificate();
+
     // An issuer without keyUsage may sign anything (RFC 5280 section 6.3.3 f).
     let may_sign = match issuer.get_extension::<KeyUsage>() {
         Ok(usage) => usage.is_none_or(|(_, usage)| usage.crl_sign()),
@@ -144,12 +151,14 @@ fn check_signature(
     if tbs.issuer != *issuer.subject() || !may_sign {
         return Err(ListError::Issuer);
     }
+
     let message = tbs.to_der().map_err(|_| ListError::Encoding)?;
     let key = issuer.subject_public_key_info().subject_public_key.raw_bytes();
     let signature = list.signature.raw_bytes();
-    let verifies =
-        |algorithm: &&dyn SignatureVerificationAlgorithm| algorithm.verify_signature(key, &message, signature).is_ok();
-    let is_signed = tbs.signature == list.signature_algorithm && algorithms.iter().any(verifies);
+
+    // The list names its algorithm twice, inside and outside the signed part. Both must agree.
+    let is_signed = tbs.signature == list.signature_algorithm
+        && algorithms.iter().any(|algorithm| algorithm.verify_signature(key, &message, signature).is_ok());
     if is_signed { Ok(()) } else { Err(ListError::Signature) }
 }
 

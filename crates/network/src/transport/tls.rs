@@ -85,32 +85,37 @@ pub(crate) struct TlsConfigs {
 }
 
 impl TlsConfigs {
+    /// Builds the client and server configurations: TLS 1.3 only, with a certificate from both sides.
     pub(crate) fn new(identity: &TlsIdentity, membership: MembershipReader, clock: Clock) -> Result<Self, TlsError> {
         check_key_matches(identity)?;
+
         let provider = Arc::new(provider());
         let time: Arc<dyn TimeProvider> = Arc::new(ClockTime(clock.clone()));
         let key = TokenKey { keys: identity.keys.clone(), name: identity.key.clone() };
-        let certified =
+        let resolver =
             Arc::new(CertificateResolver { chain: identity.chain.clone(), key, membership: membership.clone(), clock });
         let verifier = PeerVerifier::new(membership);
 
+        // Peers are verified against the roster instead of a host name, which needs the `dangerous` API.
         let mut client = ClientConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&version::TLS13])?
             .dangerous()
             .with_custom_certificate_verifier(verifier.clone())
-            .with_client_cert_resolver(certified.clone());
+            .with_client_cert_resolver(resolver.clone());
         client.alpn_protocols = vec![ALPN.to_vec()];
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
 
+        // Neither side resumes sessions, so every connection is checked against the current roster.
         let mut server = ServerConfig::builder_with_details(provider, time)
             .with_protocol_versions(&[&version::TLS13])?
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(certified);
+            .with_cert_resolver(resolver);
         server.alpn_protocols = vec![ALPN.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.max_early_data_size = 0;
+
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }
 }

@@ -103,7 +103,9 @@ async fn dial_with_groups(groups: Vec<&'static dyn rustls::crypto::SupportedKxGr
     let (a, b) = wire();
     let dialling = TlsConnector::from(Arc::new(config)).connect(ServerName::try_from("hub.invalid").unwrap(), a);
     let (dialled, listened) = tokio::join!(dialling, listener.run(b, Role::Listener));
-    assert!(dialled.is_err());
+    // The dialer reads the listener's alert, or finds the connection closed.
+    let error = dialled.unwrap_err();
+    assert!(matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof), "{error:?}");
     refused(listened)
 }
 
@@ -135,7 +137,7 @@ async fn openssl_cannot_complete_a_handshake() {
             Command::new("openssl").args(arguments).stdin(Stdio::null()).output().unwrap()
         });
         let (stream, _) = socket.accept().await.unwrap();
-        assert!(listener.run(stream.compat(), Role::Listener).await.is_err(), "{version}");
+        assert!(matches!(listener.run(stream.compat(), Role::Listener).await, Err(HandshakeError::Io(_))), "{version}");
         let output = client.await.unwrap();
         assert!(!output.status.success(), "{version}");
         assert!(String::from_utf8_lossy(&output.stdout).contains("(NONE)"), "{version}");

@@ -50,6 +50,8 @@ impl PeerVerifier {
         Arc::new(Self { membership })
     }
 
+    /// Checks that the leaf's key belongs to an admitted hub, that the leaf fits our certificate profile, and that
+    /// it chains to the consortium's root. A revoked certificate passes, but is reported.
     fn judge(
         &self,
         leaf: &CertificateDer<'_>,
@@ -62,19 +64,23 @@ impl PeerVerifier {
             return Err(refuse(CertificateRefused::ChainTooLong));
         }
         let certificate = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
+
         // The roster lookup is a hash and a map; the path costs two signature checks. Cheapest first.
         let key = SpkiDigest(sha256(&certificate.subject_public_key_info()));
         let member = membership.by_key(&key).ok_or_else(|| refuse(CertificateRefused::NotInRoster))?;
         if !member.may_connect() {
             return Err(refuse(CertificateRefused::NotAdmitted));
         }
-        let is_name = |names: &SubjectAltName| is_domain(names, &member.domain);
-        let profile = CertificateProfile::of_hub(ALL, &is_name);
-        let against = |rule| refuse(CertificateRefused::Profile(rule));
-        profile.check_leaf(leaf, now).map_err(against)?;
+
+        let names_member = |names: &SubjectAltName| is_domain(names, &member.domain);
+        let profile = CertificateProfile::of_hub(ALL, &names_member);
+        let profile_error = |rule| refuse(CertificateRefused::Profile(rule));
+        profile.check_leaf(leaf, now).map_err(profile_error)?;
+
         let intermediates = membership.trust.complete(intermediates);
         let roots = membership.trust.roots(UnixSeconds(now.as_secs()));
-        profile.check_path(&certificate, &intermediates, &roots, now, usage).map_err(against)?;
+        profile.check_path(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
+
         // Checked after the path, so that a forged certificate cannot trigger this alarm. The hello then limits the session.
         let serial = Serial::new(certificate.serial());
         let revocations = membership.revocations();

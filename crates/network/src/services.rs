@@ -1,0 +1,58 @@
+//! The background tasks that run beside the swarm task.
+
+use cresset_tasks::JoinSetExt;
+use libp2p::Stream;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::behaviour::{CARRIED_PROTOCOL, CARRY_PROTOCOL};
+use crate::carrier::{self, Carrier};
+use crate::handle::NetworkHandle;
+use crate::routing::Routing;
+use crate::serve::RequestServer;
+use crate::streams::{StreamKind, StreamServer};
+use crate::transport::Tunnel;
+use crate::{NetworkParts, clocks};
+
+/// Starts the tasks that serve streams, carry circuits and compare clocks.
+pub(crate) fn start_services(
+    parts: &NetworkParts,
+    routing: &Routing,
+    network: &NetworkHandle,
+    server: &RequestServer,
+    carried: mpsc::Sender<(Tunnel, Stream)>,
+) -> JoinSet<()> {
+    let me = parts.identity.hub;
+    let mut control = network.control.clone();
+    let mut services = JoinSet::new();
+
+    // `accept` fails only if the protocol already has a server.
+    for kind in StreamKind::ALL {
+        let server = StreamServer {
+            kind,
+            server: server.clone(),
+            peers: network.peers.clone(),
+            rate_limits: network.rate_limits.clone(),
+            clock: parts.clock.clone(),
+        };
+        if let Ok(incoming) = control.accept(kind.protocol()) {
+            services.spawn_boxed(server.run(incoming));
+        }
+    }
+
+    // Forward traffic between other hubs. This always runs, because a new roster may grant the role at any time.
+    if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
+        let carrier = Carrier::new(me, network.clone(), parts.membership.clone(), routing.carrier_bytes_per_s);
+        services.spawn_boxed(carrier.run(incoming));
+    }
+
+    // Accept connections that another hub forwards to us.
+    if routing.use_carriers
+        && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
+    {
+        services.spawn_boxed(carrier::accept(me, network.clone(), parts.membership.clone(), incoming, carried));
+    }
+
+    services.spawn_boxed(clocks::compare(network.clone(), parts.clock.clone()));
+    services
+}
