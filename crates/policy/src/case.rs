@@ -48,22 +48,21 @@ pub struct ExpectedDecision {
 }
 
 impl PolicyTestCase {
-    /// Reads a case.
+    /// Reads a test case from its JSON table. Unknown keys are errors, so that a typo cannot make a test pass.
     pub fn read(case: &Map<String, Value>) -> Result<Self, CaseError> {
         let mut fields = CaseTableReader::of(case);
         let what = fields.text("what")?.unwrap_or_default();
-        let name = fields.text("question")?.unwrap_or_else(|| PolicyAction::Release.action().to_owned());
-        let Some(question) = PolicyAction::ALL.into_iter().find(|one| one.action() == name) else {
-            let expected = PolicyAction::ALL.map(PolicyAction::action).join(", ");
-            return Err(CaseError::Value { name: "question".to_owned(), value: name, expected });
-        };
+        let question = read_action(&mut fields)?;
         let resource = fields.table("resource")?;
         let principal = fields.table("principal")?;
         let context = fields.table("context")?;
         let expected = expected(&mut fields)?;
         fields.end()?;
+
         let mut situation = situation(context)?;
         let marking = marking(resource, &mut situation)?;
+
+        // The action determines which kind of principal the table describes.
         let principal = match question {
             PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => Principal::Hub(hub(principal)?),
             PolicyAction::Relay => Principal::Carrier(carrier(principal)?),
@@ -71,6 +70,7 @@ impl PolicyTestCase {
                 Principal::Client(client(principal)?)
             }
         };
+
         let input = DecisionInput { question, marking, principal, situation };
         check_export(&input)?;
         Ok(Self { what, input, expected })
@@ -100,6 +100,16 @@ impl fmt::Display for ExpectedDecision {
             None => Ok(()),
         }
     }
+}
+
+/// Parses `question`, which defaults to `release`.
+fn read_action(fields: &mut CaseTableReader<'_>) -> Result<PolicyAction, CaseError> {
+    let Some(name) = fields.text("question")? else { return Ok(PolicyAction::Release) };
+    let Some(question) = PolicyAction::ALL.into_iter().find(|question| question.action() == name) else {
+        let expected = PolicyAction::ALL.map(PolicyAction::action).join(", ");
+        return Err(CaseError::Value { name: "question".to_owned(), value: name, expected });
+    };
+    Ok(question)
 }
 
 /// Parses `expect = "held by RULE"` and the optional `obligations = [...]`.
@@ -132,10 +142,12 @@ fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
     }
 }
 
+/// Reads a test case's `context` table, in which only `ownCountry` is required.
 fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseError> {
     let own_country = context.country("ownCountry")?.ok_or_else(|| context.missing("ownCountry"))?;
     let now = context.seconds("now")?.unwrap_or(NOW);
-    let situation = DecisionContext {
+
+    let mut situation = DecisionContext {
         lane: context.word("lane")?.unwrap_or(Lane::Normal),
         only: context.flag("only")?,
         addressed_groups: context.groups("addressedGroups")?.unwrap_or_default(),
@@ -147,10 +159,10 @@ fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseEr
         owner: context.flag("owner")?,
         ..DecisionContext::new(now, own_country)
     };
-    let situation = match context.word("surface")? {
-        Some(destination) => situation.towards(destination),
-        None => situation,
-    };
+    if let Some(destination) = context.word("surface")? {
+        situation = situation.towards(destination);
+    }
+
     context.end()?;
     Ok(situation)
 }
@@ -158,27 +170,21 @@ fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseEr
 /// The default time of a case: the start of 2026.
 const NOW: UnixSeconds = UnixSeconds(1_767_225_600);
 
+/// Reads a test case's `resource` table, in which only `tlp` is required. Returns the marking, and puts the facts
+/// about the whole object into `situation`.
 fn marking(mut resource: CaseTableReader<'_>, situation: &mut DecisionContext) -> Result<MarkingClass, CaseError> {
-    let origin = match (resource.hub("origin")?, resource.country("originCountry")?) {
-        (None, None) => None,
-        (hub, country) => {
-            Some(OriginHub { hub: hub.unwrap_or(SOMEBODY), country: country.unwrap_or(situation.own_country) })
-        }
-    };
-    situation.object = ObjectFacts {
-        kind: resource.word("kind")?.unwrap_or_default(),
-        origin,
-        logged: resource.seconds("logged")?,
-        anchoring: resource.word("anchoring")?,
-    };
+    situation.object = read_object_facts(&mut resource, situation.own_country)?;
+
     let class = MarkingClass {
         tlp: resource.word("tlp")?.ok_or_else(|| resource.missing("tlp"))?,
         pap: resource.word("pap")?.unwrap_or(Pap::Amber),
+        // Who may receive it.
         releasable_to: resource.countries("releasableTo")?,
         not_releasable_to: resource.countries("notReleasableTo")?.unwrap_or_default(),
         releasable_to_hubs: resource.hubs("releasableToHubs")?,
         not_releasable_to_hubs: resource.hubs("notReleasableToHubs")?.unwrap_or_default(),
         groups: resource.groups("groups")?,
+        // How and when it may be used.
         purposes: resource.texts("purposes")?,
         lawful_bases: resource.texts("lawfulBases")?,
         classified: resource.flag("classified")?,
@@ -187,6 +193,7 @@ fn marking(mut resource: CaseTableReader<'_>, situation: &mut DecisionContext) -
         destroy_by: resource.seconds("destroyBy")?,
         licences: resource.texts("licences")?,
         strip_attribution: resource.flag("stripAttribution")?,
+        // What parsers and detectors would have found.
         identifier_role: resource.word("role")?.unwrap_or_default(),
         tlp_is_default: resource.flag("tlpIsDefault")?,
         held: resource.word("held")?,
@@ -197,8 +204,25 @@ fn marking(mut resource: CaseTableReader<'_>, situation: &mut DecisionContext) -
             coarser: resource.words("coarser")?,
         },
     };
+
+    // Any key that was not read above is an error.
     resource.end()?;
     Ok(class)
+}
+
+fn read_object_facts(resource: &mut CaseTableReader<'_>, own_country: Country) -> Result<ObjectFacts, CaseError> {
+    // Either key alone is enough to give the object an origin.
+    let origin = match (resource.hub("origin")?, resource.country("originCountry")?) {
+        (None, None) => None,
+        (hub, country) => Some(OriginHub { hub: hub.unwrap_or(SOMEBODY), country: country.unwrap_or(own_country) }),
+    };
+
+    Ok(ObjectFacts {
+        kind: resource.word("kind")?.unwrap_or_default(),
+        origin,
+        logged: resource.seconds("logged")?,
+        anchoring: resource.word("anchoring")?,
+    })
 }
 
 /// The default hub id of a case.
@@ -208,6 +232,7 @@ fn hub(mut principal: CaseTableReader<'_>) -> Result<HubPrincipal, CaseError> {
     let country: Country = principal.country("country")?.ok_or_else(|| principal.missing("country"))?;
     let mut roles = principal.texts("roles")?;
     roles.extend(principal.tier("contribution")?.map(|tier| format!("contribution-{tier}")));
+
     let hub = HubPrincipal {
         hub: principal.hub("id")?.unwrap_or(SOMEBODY),
         country,
@@ -230,14 +255,14 @@ fn carrier(mut principal: CaseTableReader<'_>) -> Result<CarrierScope, CaseError
 }
 
 fn client(mut principal: CaseTableReader<'_>) -> Result<Client, CaseError> {
-    let plain = Client::new(principal.word::<ClientKind>("kind")?.ok_or_else(|| principal.missing("kind"))?);
+    let defaults = Client::new(principal.word::<ClientKind>("kind")?.ok_or_else(|| principal.missing("kind"))?);
     let client = Client {
         cleared: principal.flag("cleared")?,
-        need_to_know: principal.optional_flag("needToKnow")?.unwrap_or(plain.need_to_know),
+        need_to_know: principal.optional_flag("needToKnow")?.unwrap_or(defaults.need_to_know),
         sector: principal.word("sector")?,
         groups: principal.groups("groups")?.unwrap_or_default(),
         public_body: principal.flag("publicBody")?,
-        ..plain
+        ..defaults
     };
     principal.end()?;
     Ok(client)

@@ -59,12 +59,17 @@ impl ResourceInputs {
     }
 
     /// Whether `input` would produce the same resource entity.
-    fn is(&self, input: &DecisionInput, with: IdentifierForm) -> bool {
-        let Self { class, object, own_country, embargoed: early, expired: late, identifier } = self;
+    fn is(&self, input: &DecisionInput, form: IdentifierForm) -> bool {
+        // Destructured, so that a new field cannot be forgotten here.
+        let Self { class, object, own_country, embargoed: was_embargoed, expired: was_expired, identifier } = self;
         let DecisionInput { marking, situation, .. } = input;
-        (identifier, own_country) == (&with, &situation.own_country)
-            && (*early, *late) == (embargoed(marking, situation), expired(marking, situation))
-            && (class, object) == (marking, &situation.object)
+
+        *identifier == form
+            && *own_country == situation.own_country
+            && *was_embargoed == embargoed(marking, situation)
+            && *was_expired == expired(marking, situation)
+            && class == marking
+            && *object == situation.object
     }
 }
 
@@ -120,13 +125,14 @@ impl EntityBuilder {
         schema: Option<&Schema>,
     ) -> Result<CedarInput, EngineError> {
         let (principal, attributes) = self.principal(input);
-        let asking = Entity::new(principal.clone(), attributes, HashSet::new()).map_err(EngineError::cedar)?;
-        let both = [asking, self.resource(input, identifier)?];
+        let principal_entity =
+            Entity::new(principal.clone(), attributes, HashSet::new()).map_err(EngineError::cedar)?;
+        let entities = [principal_entity, self.resource(input, identifier)?];
         Ok(CedarInput {
             principal,
             resource: self.resource.clone(),
             context: Context::from_pairs(self.context(input)).map_err(EngineError::cedar)?,
-            entities: Entities::from_entities(both, schema).map_err(EngineError::cedar)?,
+            entities: Entities::from_entities(entities, schema).map_err(EngineError::cedar)?,
         })
     }
 
@@ -149,24 +155,35 @@ impl EntityBuilder {
 
     /// Returns the resource entity. It is cached because a plan evaluates the same resource for each hub in turn.
     fn resource(&self, input: &DecisionInput, identifier: IdentifierForm) -> Result<Entity, EngineError> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((asked, entity)) = last.as_ref()
-            && asked.is(input, identifier)
+        let mut cache = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((inputs, entity)) = cache.as_ref()
+            && inputs.is(input, identifier)
         {
             return Ok(entity.clone());
         }
-        let asked = ResourceInputs::of(input, identifier);
-        let entity = Entity::new(self.resource.clone(), self.attributes(&asked), HashSet::new());
+
+        let inputs = ResourceInputs::of(input, identifier);
+        let entity = Entity::new(self.resource.clone(), self.attributes(&inputs), HashSet::new());
         let entity = entity.map_err(EngineError::cedar)?;
-        *last = Some((asked, entity.clone()));
+        *cache = Some((inputs, entity.clone()));
         Ok(entity)
     }
 
-    fn attributes(&self, asked: &ResourceInputs) -> HashMap<String, Expr> {
-        let ResourceInputs { class, object, own_country, embargoed, expired, identifier } = asked;
+    /// Builds the attributes that Cedar rules read as `resource.*`.
+    fn attributes(&self, inputs: &ResourceInputs) -> HashMap<String, Expr> {
+        let ResourceInputs { class, object, own_country, embargoed, expired, identifier } = inputs;
+        let origin_country = match object.origin {
+            Some(origin) => origin.country,
+            None => *own_country,
+        };
+        let hold_reason = match class.held {
+            Some(reason) => word(reason),
+            None => text(""),
+        };
+
         let mut attributes = record([
             ("kind", word(object.kind)),
-            ("originCountry", country(&object.origin.map_or(*own_country, |origin| origin.country))),
+            ("originCountry", country(&origin_country)),
             ("tlp", word(class.tlp)),
             ("tlpIsDefault", Expr::new_bool(class.tlp_is_default)),
             ("pap", word(class.pap)),
@@ -177,7 +194,7 @@ impl EntityBuilder {
             ("personalData", Expr::new_set(class.findings.personal_data.iter().map(|data| word(*data)))),
             ("victimCountries", countries(&class.findings.victim_countries)),
             ("victimSectors", Expr::new_set(class.findings.victim_sectors.iter().map(|sector| word(*sector)))),
-            ("held", class.held.map_or_else(|| text(""), word)),
+            ("held", hold_reason),
             ("classified", Expr::new_bool(class.classified)),
             ("exercise", Expr::new_bool(class.exercise)),
             ("stripAttribution", Expr::new_bool(class.strip_attribution)),
@@ -187,6 +204,8 @@ impl EntityBuilder {
             ("lawfulBases", texts(&class.lawful_bases)),
             ("licences", texts(&class.licences)),
         ]);
+
+        // Cedar has no null. An absent attribute is left out, and rules test for it with `has`.
         let optional = [
             ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.hub_uid(&origin.hub)))),
             ("logged", object.logged.map(|time| seconds(time.0))),
@@ -198,8 +217,11 @@ impl EntityBuilder {
             ("destroyBy", class.destroy_by.map(|time| seconds(time.0))),
         ];
         for (key, value) in optional {
-            attributes.extend(value.map(|value| (key.to_owned(), value)));
+            if let Some(value) = value {
+                attributes.insert(key.to_owned(), value);
+            }
         }
+
         attributes
     }
 
@@ -211,25 +233,35 @@ impl EntityBuilder {
             ("lane", word(situation.lane)),
             ("ownCountry", country(&situation.own_country)),
         ]);
-        let mut put = |key: &str, value| context.insert(key.to_owned(), value);
+
+        let mut insert = |key: &str, value| context.insert(key.to_owned(), value);
         match input.question {
             PolicyAction::Release | PolicyAction::Relay => {
-                put("history", Expr::new_bool(situation.direct));
-                put("only", Expr::new_bool(situation.only));
-                put("addressedGroups", groups(&situation.addressed_groups));
-                put("exercise", Expr::new_bool(situation.exercise));
+                insert("history", Expr::new_bool(situation.direct));
+                insert("only", Expr::new_bool(situation.only));
+                insert("addressedGroups", groups(&situation.addressed_groups));
+                insert("exercise", Expr::new_bool(situation.exercise));
             }
             PolicyAction::Admit => {
-                put("ownGroups", groups(&situation.own_groups));
-                put("direct", Expr::new_bool(situation.direct));
+                insert("ownGroups", groups(&situation.own_groups));
+                insert("direct", Expr::new_bool(situation.direct));
                 if let Some(hub) = &situation.own_hub {
-                    put("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
+                    insert("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
                 }
             }
-            PolicyAction::Withdraw => drop(put("owner", Expr::new_bool(situation.owner))),
-            PolicyAction::Export => drop(put("surface", situation.destination().map_or_else(|| text(""), word))),
+            PolicyAction::Withdraw => {
+                insert("owner", Expr::new_bool(situation.owner));
+            }
+            PolicyAction::Export => {
+                let surface = match situation.destination() {
+                    Some(destination) => word(destination),
+                    None => text(""),
+                };
+                insert("surface", surface);
+            }
             PolicyAction::Serve | PolicyAction::Train | PolicyAction::Read => {}
         }
+
         Vec::from_iter(context)
     }
 
@@ -253,11 +285,11 @@ pub(crate) fn expired(class: &MarkingClass, situation: &DecisionContext) -> bool
 /// The contribution tier that rules see. Every member is entitled to alerts, TLP:GREEN, TLP:CLEAR and content about victims in its
 /// own country, so for those every hub gets the top tier and no rule can withhold them by tier.
 fn counted_tier(input: &DecisionInput, hub: &HubPrincipal) -> u8 {
-    let owed = input.question == PolicyAction::Release
+    let is_entitled = input.question == PolicyAction::Release
         && (input.situation.lane == Lane::Urgent
             || input.marking.tlp <= Tlp::Green
             || input.marking.findings.victim_countries.contains(&hub.country));
-    if owed { CONTRIBUTION_TIER_MAX } else { hub.contribution() }
+    if is_entitled { CONTRIBUTION_TIER_MAX } else { hub.contribution() }
 }
 
 fn hub_attributes(hub: &HubPrincipal, tier: u8) -> HashMap<String, Expr> {

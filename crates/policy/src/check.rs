@@ -49,26 +49,36 @@ pub fn check(
     layer: Layer,
     below: &[PolicyBundle],
 ) -> Result<PolicyCheckReport, EngineError> {
+    // Cedar's parser and validator recurse, so they need a large stack.
     bounds::with_stack(|| {
-        let mut loading = EngineBuilder::begin(below.first().ok_or(EngineError::Layers)?)?;
-        let mut known = Vec::new();
+        let mut builder = EngineBuilder::begin(below.first().ok_or(EngineError::Layers)?)?;
+        let mut baseline_policies = Vec::new();
         for bundle in below {
-            loading.add(bundle)?;
+            builder.add(bundle)?;
             // Look for redundancy only against the baseline: a hub may repeat a consortium rule in case it is removed.
-            if bundle.layer == Layer::Baseline {
-                known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
+            if bundle.layer == Layer::Baseline
+                && let Ok(policy_set) = bundle.policies.parse::<PolicySet>()
+            {
+                baseline_policies.extend(policy_set.policies().cloned());
             }
         }
-        let mut checking = PolicyChecker { layer, loading, written: Vec::new(), found: Vec::new() };
-        statements(source.text()).into_iter().for_each(|statement| checking.statement(statement));
-        let PolicyChecker { loading, written, mut found, .. } = checking;
-        found.extend(dead::faults(&written, &known));
-        found.extend(one_sided::faults(&written));
-        found.sort_by_key(|fault| fault.range.start);
-        let ids = written.iter().filter_map(|one| one.policy.annotation("id"));
+
+        // Load the statements one by one, so that an error in one does not hide the others.
+        let mut checker = PolicyChecker { layer, builder, policies: Vec::new(), findings: Vec::new() };
+        for statement in statements(source.text()) {
+            checker.statement(statement);
+        }
+
+        // Then compare the rules that loaded with each other.
+        let PolicyChecker { builder, policies, mut findings, .. } = checker;
+        findings.extend(dead::faults(&policies, &baseline_policies));
+        findings.extend(one_sided::faults(&policies));
+        findings.sort_by_key(|finding| finding.range.start);
+
+        let ids = policies.iter().filter_map(|parsed| parsed.policy.annotation("id"));
         Ok(PolicyCheckReport {
-            rules: ids.filter_map(|id| loading.rule(layer, id)).collect(),
-            findings: found.into_iter().map(|fault| fault.finding(source)).collect(),
+            rules: ids.filter_map(|id| builder.rule(layer, id)).collect(),
+            findings: findings.into_iter().map(|finding| finding.finding(source)).collect(),
         })
     })
 }
@@ -83,29 +93,38 @@ impl Statement<'_> {
     fn find(&self, word: &str) -> Range<usize> {
         let condition = self.text.get(self.effect - self.start..).unwrap_or_default();
         let quoted = format!("\"{word}\"");
-        condition.find(&quoted).map_or(self.head(), |at| self.effect + at..self.effect + at + quoted.len())
+        match condition.find(&quoted) {
+            Some(offset) => self.effect + offset..self.effect + offset + quoted.len(),
+            None => self.head(),
+        }
     }
 }
 
 struct PolicyChecker<'a> {
     layer: Layer,
-    loading: EngineBuilder,
-    written: Vec<ParsedPolicy<'a>>,
-    found: Vec<UnlocatedFinding>,
+    builder: EngineBuilder,
+    policies: Vec<ParsedPolicy<'a>>,
+    findings: Vec<UnlocatedFinding>,
 }
 
 impl<'a> PolicyChecker<'a> {
+    /// Parses, validates and loads one policy statement. Stops at the first stage that finds errors, and records
+    /// them.
     fn statement(&mut self, statement: Statement<'a>) {
+        // Check the size first, because deep nesting could overflow the parser's stack.
         if let Some(excess) = bounds::excess(statement.text) {
             let hint = SPLIT.to_owned();
             let range = statement.head();
-            return self.found.push(UnlocatedFinding { severity: Severity::Error, message: excess, hint, range });
+            return self.findings.push(UnlocatedFinding { severity: Severity::Error, message: excess, hint, range });
         }
+
         let parsed: PolicySet = match statement.text.parse() {
             Ok(parsed) => parsed,
             Err(errors) => return self.add_cedar(Severity::Error, statement, &DetailedError::from(&errors)),
         };
-        let result = self.loading.validator().validate(&parsed, ValidationMode::Strict);
+
+        // Cedar only warns of a rule that can never apply. Here it is an error, since its author relies on it.
+        let result = self.builder.validator().validate(&parsed, ValidationMode::Strict);
         for error in result.validation_errors() {
             self.add_cedar(Severity::Error, statement, &DetailedError::from(error));
         }
@@ -115,29 +134,41 @@ impl<'a> PolicyChecker<'a> {
         if result.validation_errors().next().is_some() || result.validation_warnings().any(never_applies) {
             return;
         }
+
+        // Use the engine's own loader, so that whatever passes here also loads in a hub.
         let bundle = PolicyBundle::overlay("", 1, self.layer, statement.text);
-        if let Err(error) = self.loading.add(&bundle) {
+        if let Err(error) = self.builder.add(&bundle) {
             let (message, hint) = words(&error);
             let range = match &error {
                 EngineError::Word { word, .. } => statement.find(word),
                 _ => statement.head(),
             };
-            return self.found.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });
+            return self.findings.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });
         }
+
         for warning in result.validation_warnings() {
             self.add_cedar(Severity::Warning, statement, &DetailedError::from(warning));
         }
-        self.written.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
+        self.policies.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
     }
 
     /// Records a Cedar diagnostic and those related to it.
     fn add_cedar(&mut self, severity: Severity, statement: Statement<'_>, error: &DetailedError) {
         let label = error.source_locations.first();
-        let range = label.map_or(statement.head(), |at| statement.start + at.loc.start..statement.start + at.loc.end);
-        let hint = error.help.as_ref().or_else(|| label.and_then(|label| label.label.as_ref()));
-        let hint = hint.map_or_else(|| GUIDE.to_owned(), |hint| tidy(hint));
-        self.found.push(UnlocatedFinding { severity, message: tidy(&error.message), hint, range });
-        error.related.iter().for_each(|other| self.add_cedar(severity, statement, other));
+        let range = match label {
+            Some(label) => statement.start + label.loc.start..statement.start + label.loc.end,
+            None => statement.head(),
+        };
+        let label_text = label.and_then(|label| label.label.as_ref());
+        let hint = match error.help.as_ref().or(label_text) {
+            Some(hint) => tidy(hint),
+            None => GUIDE.to_owned(),
+        };
+        self.findings.push(UnlocatedFinding { severity, message: tidy(&error.message), hint, range });
+
+        for related in &error.related {
+            self.add_cedar(severity, statement, related);
+        }
     }
 }
 

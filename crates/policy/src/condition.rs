@@ -87,8 +87,8 @@ impl CedarRequest<'_> {
         match expr {
             Expr::UnaryOp { op: UnaryOp::Not, expr } => self.decide(expr, found),
             Expr::BinaryOp { op: op @ (BinaryOp::And | BinaryOp::Or), left, right } => {
-                let settles = EvalResult::Bool(*op == BinaryOp::Or);
-                match [left, right].into_iter().find(|side| self.value(side).as_ref() == Some(&settles)) {
+                let deciding_value = EvalResult::Bool(*op == BinaryOp::Or);
+                match [left, right].into_iter().find(|side| self.value(side).as_ref() == Some(&deciding_value)) {
                     Some(side) => self.decide(side, found),
                     None => [left, right].into_iter().for_each(|side| self.decide(side, found)),
                 }
@@ -107,6 +107,7 @@ impl CedarRequest<'_> {
             &|left: Vec<String>, right| [left, right].concat(),
             Vec::new(),
         );
+
         for name in names {
             let value = Expression::from_str(&name).ok().and_then(|expr| self.evaluate(&expr));
             found.insert(name, value.as_ref().map_or(Value::Null, json));

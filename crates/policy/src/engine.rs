@@ -103,11 +103,21 @@ impl Engine {
     /// Whether this engine has every `second-person` rule of `other`, unchanged. If so, every release that needed approval under
     /// `other` still does, because no rule can lift an obligation.
     pub fn keeps_second_person(&self, other: &Self) -> bool {
-        let text = |engine: &Self, rule: &str| {
-            engine.rulebooks.get(OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
-        };
-        let mut wanting = other.obligations.iter().filter(|(_, duty)| **duty == Obligation::SecondPerson);
-        wanting.all(|(rule, _)| text(other, rule).is_some_and(|then| text(self, rule) == Some(then)))
+        for (rule, obligation) in &other.obligations {
+            if *obligation != Obligation::SecondPerson {
+                continue;
+            }
+
+            let Some(previous) = other.obliging_rule_to_json(rule) else { return false };
+            if self.obliging_rule_to_json(rule) != Some(previous) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn obliging_rule_to_json(&self, rule: &str) -> Option<serde_json::Value> {
+        self.rulebooks.get(OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
     }
 
     /// Every rule, by id.
@@ -122,6 +132,7 @@ impl Engine {
             let rulebook = self.rulebooks.get(action)?;
             Some((&rulebook.action, rulebook.policies.policy(&id)?))
         };
+
         let CedarInputs { exact, generalised } = self.cases(input, None)?;
         match find(input.question.action()) {
             Some((action, policy)) => Some((action, policy, generalised.unwrap_or(exact))),
@@ -133,15 +144,17 @@ impl Engine {
     pub fn decide(&self, input: &DecisionInput) -> Arc<Decision> {
         let key = self.cache_key(input);
         let cached = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        cached.unwrap_or_else(|| {
-            let decision = Arc::new(self.evaluate(input));
-            let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
-            if cache.len() >= DECISIONS_CACHED_MAX {
-                cache.clear();
-            }
-            cache.insert(key, decision.clone());
-            decision
-        })
+        if let Some(decision) = cached {
+            return decision;
+        }
+
+        let decision = Arc::new(self.evaluate(input));
+        let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
+        if cache.len() >= DECISIONS_CACHED_MAX {
+            cache.clear();
+        }
+        cache.insert(key, decision.clone());
+        decision
     }
 
     /// Decides an input without the cache.
@@ -177,18 +190,19 @@ impl Engine {
         let question = input.question;
         let CedarInputs { exact, generalised } = self.cases(input, schema)?;
         let response = self.ask(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
-        let mut ids = reasons(&response);
+        let mut rule_ids = reasons(&response);
         match response.decision() {
-            CedarDecision::Deny if ids.is_empty() => return Some(self.refusal(BTreeSet::from([DEFAULT_DENY]))),
-            CedarDecision::Deny => return Some(self.refusal(ids)),
+            CedarDecision::Deny if rule_ids.is_empty() => return Some(self.refusal(BTreeSet::from([DEFAULT_DENY]))),
+            CedarDecision::Deny => return Some(self.refusal(rule_ids)),
             CedarDecision::Allow => {}
         }
+
         // The context of `oblige` is a subset of every action's context, so the input can be reused.
         let obliging = if question.hands_out() { Some(self.ask(&exact, OBLIGE, None)?) } else { None };
-        let duties = obliging.as_ref().map(reasons).unwrap_or_default();
-        let obligations = self.duties(&duties);
-        ids.extend(duties);
-        Some(Decision { outcome: Outcome::Permit, rules: self.ranked(ids), obligations })
+        let obliging_rule_ids = obliging.as_ref().map(reasons).unwrap_or_default();
+        let obligations = self.duties(&obliging_rule_ids);
+        rule_ids.extend(obliging_rule_ids);
+        Some(Decision { outcome: Outcome::Permit, rules: self.ranked(rule_ids), obligations })
     }
 
     /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.
@@ -257,7 +271,9 @@ impl Engine {
     /// `client`, so more clients can share a cache.
     pub fn normalise_client(&self, client: &Client) -> Client {
         let mut client = client.clone();
-        client.sector = client.sector.filter(|_| self.mentions_sector);
+        if !self.mentions_sector {
+            client.sector = None;
+        }
         client.public_body &= self.mentions_public_body;
         client
     }

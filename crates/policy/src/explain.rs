@@ -46,30 +46,49 @@ pub struct RuleExplanation {
 /// `engine` holds the bundles that the table names; rules that it does not know are left out.
 pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<DecisionExplanation> {
     let released = table.released_classes(recipient);
-    let duties_of = |class| table.answer(class, recipient).map(|answer| &answer.obligations);
+
     // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
-    let strips = released.iter().filter_map(|class| duties_of(*class)).flatten().any(|duty| *duty == STRIP);
-    let mut explained = Vec::new();
+    let mut released_answers = released.iter().filter_map(|class| table.answer(*class, recipient));
+    let strips_attribution = released_answers.any(|answer| answer.obligations.contains(&STRIP));
+
+    let mut explanations = Vec::new();
     for (class, units) in units_by_class(table) {
-        let (Some(answer), Some(input)) = (table.answer(class, recipient), table.input(class, recipient)) else {
-            continue;
+        let Some(answer) = table.answer(class, recipient) else { continue };
+        let Some(input) = table.input(class, recipient) else { continue };
+        let is_released = released.contains(&class);
+
+        // A permitted unit is still withheld if the recipient may not have the object's container.
+        let reasons = if !is_released && answer.outcome == Outcome::Permit {
+            explain_rules(engine, &input, &[CONTAINER_HELD.to_owned()])
+        } else {
+            explain_rules(engine, &input, &answer.rules)
         };
-        let goes = released.contains(&class);
-        let follows_container = !goes && answer.outcome == Outcome::Permit;
-        let rules = if follows_container { vec![CONTAINER_HELD.to_owned()] } else { answer.rules.clone() };
-        let obligations = answer.obligations.iter().copied().chain(strips.then_some(STRIP));
-        let reason = |id: &String| {
-            Some(RuleExplanation { rule: engine.rule(id)?.clone(), inputs: decisive_inputs(engine, &input, id) })
-        };
-        explained.push(DecisionExplanation {
-            units,
-            outcome: if goes { Outcome::Permit } else { Outcome::Forbid },
-            reasons: rules.iter().filter_map(reason).collect(),
-            obligations: if goes { obligations.collect() } else { BTreeSet::new() },
-        });
+
+        let mut obligations = BTreeSet::new();
+        if is_released {
+            obligations.extend(&answer.obligations);
+            if strips_attribution {
+                obligations.insert(STRIP);
+            }
+        }
+
+        let outcome = if is_released { Outcome::Permit } else { Outcome::Forbid };
+        explanations.push(DecisionExplanation { units, outcome, reasons, obligations });
     }
-    explained.sort_by(|a, b| a.units.cmp(&b.units));
-    explained
+
+    explanations.sort_by(|a, b| a.units.cmp(&b.units));
+    explanations
+}
+
+/// Explains those of the rules that the engine knows.
+fn explain_rules(engine: &Engine, input: &DecisionInput, rule_ids: &[String]) -> Vec<RuleExplanation> {
+    let mut explanations = Vec::new();
+    for id in rule_ids {
+        if let Some(rule) = engine.rule(id) {
+            explanations.push(RuleExplanation { rule: rule.clone(), inputs: decisive_inputs(engine, input, id) });
+        }
+    }
+    explanations
 }
 
 /// Positions of the units of each marking class.
@@ -83,11 +102,9 @@ pub(crate) fn units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, Vec<u32>> {
 
 /// The inputs that decided whether a rule applies, with their values. Empty for a rule without a condition.
 pub fn decisive_inputs(engine: &Engine, input: &DecisionInput, rule: &str) -> BTreeMap<String, Value> {
-    let asked = engine.asked(input, rule).and_then(|(action, policy, case)| {
-        let request = case.request(action, None).ok()?;
-        Some(CedarRequest { request: &request, entities: &case.entities }.decisive(policy))
-    });
-    asked.unwrap_or_default()
+    let Some((action, policy, cedar_input)) = engine.asked(input, rule) else { return BTreeMap::new() };
+    let Ok(request) = cedar_input.request(action, None) else { return BTreeMap::new() };
+    CedarRequest { request: &request, entities: &cedar_input.entities }.decisive(policy)
 }
 
 #[cfg(test)]

@@ -35,27 +35,44 @@ impl HistoryScope {
         let has_group = |groups: &BTreeSet<GroupId>| self.group.is_some_and(|group| groups.contains(&group));
         let is_marked = |class: &MarkingClass| class.groups.as_ref().is_some_and(has_group);
         let is_addressed = has_group(&table.situation.addressed_groups);
+
+        // A release that was not addressed to the group counts only if it was not limited by `--only`, and is in
+        // scope.
         let is_in_scope = self.group.is_none() || table.classes.iter().any(is_marked);
         if !is_addressed && (table.situation.only || !is_in_scope) {
             return BTreeSet::new();
         }
-        let covers = |class: &MarkingClass| match class.tlp {
-            _ if class.groups.is_some() && !is_marked(class) => false,
-            Tlp::Clear | Tlp::Green => true,
-            Tlp::Amber => self.approver.is_some() && (is_addressed || is_marked(class)),
-            Tlp::AmberStrict | Tlp::Red => false,
-        };
-        (0u32..).zip(&table.classes).filter(|(_, class)| covers(class)).map(|(number, _)| number).collect()
+
+        let mut covered = BTreeSet::new();
+        for (index, class) in (0u32..).zip(&table.classes) {
+            let is_for_other_groups = class.groups.is_some() && !is_marked(class);
+            let is_tlp_covered = match class.tlp {
+                Tlp::Clear | Tlp::Green => true,
+                Tlp::Amber => self.approver.is_some() && (is_addressed || is_marked(class)),
+                Tlp::AmberStrict | Tlp::Red => false,
+            };
+            if is_tlp_covered && !is_for_other_groups {
+                covered.insert(index);
+            }
+        }
+        covered
     }
 
     /// The covered classes of an earlier release that went to a hub that was not named. Empty unless the container's is among them.
     pub fn eligible_classes(&self, earlier: &ReleaseAudit) -> BTreeSet<u32> {
-        let released: BTreeSet<u32> =
-            (0..earlier.recipients.len()).flat_map(|recipient| earlier.released_classes(recipient)).collect();
-        let unnamed = earlier.recipients.iter().enumerate().filter(|(_, hub)| !hub.named);
-        let shared: BTreeSet<u32> = unnamed.flat_map(|(recipient, _)| earlier.released_classes(recipient)).collect();
-        let eligible = &self.covered_classes(earlier) & &shared;
-        let is_anonymous = |class: &u32| earlier.classes.get(*class as usize).is_some_and(|it| it.strip_attribution);
+        let mut released = BTreeSet::new();
+        let mut released_to_unnamed = BTreeSet::new();
+        for (index, hub) in earlier.recipients.iter().enumerate() {
+            let classes = earlier.released_classes(index);
+            if !hub.named {
+                released_to_unnamed.extend(&classes);
+            }
+            released.extend(classes);
+        }
+        let eligible = &self.covered_classes(earlier) & &released_to_unnamed;
+
+        let is_anonymous =
+            |index: &u32| earlier.classes.get(*index as usize).is_some_and(|class| class.strip_attribution);
         // A view without the anonymous units would name the author whom they hide.
         let names_author = released.iter().any(is_anonymous) && !eligible.iter().any(is_anonymous);
         let has_container = earlier.container_class().is_some_and(|container| eligible.contains(&container));

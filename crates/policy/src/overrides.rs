@@ -59,8 +59,10 @@ impl Interventions {
 
     /// `answered_signs` counts the hints of restricted content that a reviewer resolved. `None` if there is nothing to record.
     pub fn new(overrides: Option<Overrides>, answered_signs: Option<u64>) -> Option<Self> {
-        let is_empty = overrides.is_none() && answered_signs.is_none();
-        (!is_empty).then(|| Self { answered_signs, ..overrides.unwrap_or_default().into() })
+        if overrides.is_none() && answered_signs.is_none() {
+            return None;
+        }
+        Some(Self { answered_signs, ..overrides.unwrap_or_default().into() })
     }
 
     /// Reads the interventions from an encoded release record.
@@ -88,15 +90,24 @@ impl From<Overrides> for Interventions {
 
 impl fmt::Display for Interventions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let label = self.label.map(|label| format!("labelled it {label}"));
-        let distribution =
-            self.distribution.map(|(from, to)| format!("raised its MISP distribution from {from} to {to}"));
-        let signs = self.answered_signs.map(|signs| format!("answered {signs} sign(s) of restriction"));
-        let changes: Vec<String> = label.into_iter().chain(distribution).chain(signs).collect();
+        let mut changes = Vec::new();
+        if let Some(label) = self.label {
+            changes.push(format!("labelled it {label}"));
+        }
+        if let Some((from, to)) = self.distribution {
+            changes.push(format!("raised its MISP distribution from {from} to {to}"));
+        }
+        if let Some(signs) = self.answered_signs {
+            changes.push(format!("answered {signs} sign(s) of restriction"));
+        }
+
         match self.user {
             Some(user) => write!(f, "user {user} {}", changes.join(" and "))?,
             None => write!(f, "the operator {}", changes.join(" and "))?,
         }
-        self.stated_version.map_or(Ok(()), |version| write!(f, " (the document had version {version})"))
+        if let Some(version) = self.stated_version {
+            write!(f, " (the document had version {version})")?;
+        }
+        Ok(())
     }
 }

@@ -113,9 +113,13 @@ impl PlannedView {
     /// Whether the recipients get the unit at index `number` and, if given, this attribute of the unit.
     pub fn discloses_in(&self, schema: &dyn Schema, number: usize, unit: &Unit, attribute: Option<&Attribute>) -> bool {
         let Ok(number) = u32::try_from(number) else { return false };
-        let mut duties = self.obligations.get(&number).into_iter().flatten();
-        self.units.binary_search(&number).is_ok()
-            && attribute.is_none_or(|attribute| !duties.any(|duty| duty.drops_in(schema, unit, attribute)))
+        if self.units.binary_search(&number).is_err() {
+            return false;
+        }
+
+        let Some(attribute) = attribute else { return true };
+        let Some(obligations) = self.obligations.get(&number) else { return true };
+        !obligations.iter().any(|obligation| obligation.drops_in(schema, unit, attribute))
     }
 
     /// Returns a filter like [`Self::discloses_in`] that also hides the object's indicator count if indicators were withheld.
@@ -124,20 +128,33 @@ impl PlannedView {
         schema: &dyn Schema,
         object: &CtiObject,
     ) -> impl Fn(usize, &Unit, Option<&Attribute>) -> bool {
-        let is_count = move |unit: &Unit, field: &Attribute| schema.roles(unit, field).has(FieldRoles::COUNT);
-        let container = object.units.first();
-        let count = container.and_then(|unit| unit.attributes.iter().find(|field| is_count(&unit, field)).cloned());
-        let tells_of_more = count.is_some_and(|count| {
-            let shown = object.units.numbered(&self.units).filter(|(_, unit)| unit.kind == UnitKind::Attribute).count();
-            count.value.trim_matches('"').parse::<usize>().is_ok_and(|stated| stated > shown)
-        });
+        let hides_count = self.would_count_reveal_more(schema, object);
         let is_whole =
             self.obligations.is_empty() && self.units.iter().map(|unit| *unit as usize).eq(0..object.units.len());
+
         move |number, unit, field| {
-            !(tells_of_more && number == 0 && field.is_some_and(|field| is_count(unit, field)))
-                && (is_whole || self.discloses_in(schema, number, unit, field))
+            let is_container = number == 0;
+            if hides_count && is_container && field.is_some_and(|field| is_count(schema, unit, field)) {
+                return false;
+            }
+            is_whole || self.discloses_in(schema, number, unit, field)
         }
     }
+
+    /// Whether the object states more indicators than this view holds.
+    fn would_count_reveal_more(&self, schema: &dyn Schema, object: &CtiObject) -> bool {
+        let Some(container) = object.units.first() else { return false };
+        let Some(count) = container.attributes.iter().find(|field| is_count(schema, &container, field)) else {
+            return false;
+        };
+
+        let released = object.units.numbered(&self.units).filter(|(_, unit)| unit.kind == UnitKind::Attribute).count();
+        count.value.trim_matches('"').parse::<usize>().is_ok_and(|stated| stated > released)
+    }
+}
+
+fn is_count(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
+    schema.roles(unit, field).has(FieldRoles::COUNT)
 }
 
 /// A part of an object that policy withholds from a hub.

@@ -137,6 +137,7 @@ impl ReleaseAudit {
             *head += 1;
             bytes.extend([codec::encode(&Interventions::KEY), codec::encode(&interventions)].concat());
         }
+
         if bytes.len() > RELEASE_AUDIT_BYTES_MAX {
             return Err(ReleaseError::TooLarge { len: bytes.len() });
         }
@@ -211,11 +212,11 @@ impl ReleaseAudit {
     /// Groups recipients by their released classes and content-changing obligations. Omits hubs that get nothing.
     pub fn groups_of_recipients(&self) -> BTreeMap<BTreeMap<u32, BTreeSet<Obligation>>, Vec<HubId>> {
         let mut groups: BTreeMap<_, Vec<HubId>> = BTreeMap::new();
-        for (at, recipient) in self.recipients.iter().enumerate() {
+        for (index, recipient) in self.recipients.iter().enumerate() {
             let released: BTreeMap<u32, BTreeSet<Obligation>> = self
-                .released_classes(at)
+                .released_classes(index)
                 .into_iter()
-                .map(|class| (class, self.answer(class, at).map(RecordedDecision::changes).unwrap_or_default()))
+                .map(|class| (class, self.answer(class, index).map(RecordedDecision::changes).unwrap_or_default()))
                 .collect();
             if !released.is_empty() {
                 groups.entry(released).or_default().push(recipient.hub);
@@ -233,12 +234,16 @@ impl ReleaseAudit {
         require(encoded.is_sorted_by(|a, b| a < b), "marking classes must be unique and sorted")?;
         let are_within_limits = self.classes.iter().all(MarkingClass::is_within_limits);
         require(are_within_limits, "a marking class exceeds the size limits")?;
+
         require(self.recipients.is_sorted_by(|a, b| a.hub < b.hub), "recipients must be unique and sorted")?;
         require(self.recipients.len() <= HUBS_MAX, "too many recipients")?;
-        let follows = self.recipients.iter().all(|recipient| recipient.named == self.named.contains(&recipient.hub));
-        require(follows, "a recipient's `named` flag does not match the list of named hubs")?;
+        let are_flags_consistent =
+            self.recipients.iter().all(|recipient| recipient.named == self.named.contains(&recipient.hub));
+        require(are_flags_consistent, "a recipient's `named` flag does not match the list of named hubs")?;
+
         self.check_units()?;
         self.check_situation()?;
+
         let classes = self.classes.len();
         let is_complete = self.decisions.len() == classes * self.recipients.len() && self.relay.len() == classes;
         require(is_complete, "expected one decision for each marking class and recipient")?;
@@ -249,6 +254,7 @@ impl ReleaseAudit {
         let used: BTreeSet<u32> = self.units.iter().map(|run| run.class).collect();
         let uses_all = used.iter().copied().eq(0..u32::try_from(self.classes.len()).unwrap_or(u32::MAX));
         require(uses_all, "units and marking classes do not match")?;
+
         let canonical = self.units.windows(2).all(|pair| matches!(pair, [a, b] if a.class != b.class));
         require(canonical && self.units.iter().all(|run| run.count > 0), "`units` has empty or unmerged runs")?;
         require((1..=ATTRIBUTES_MAX as u64).contains(&self.unit_count()), "number of units out of bounds")
@@ -257,7 +263,7 @@ impl ReleaseAudit {
     /// Checks that the situation is valid for a release of the hub's own object, and matches the table.
     fn check_situation(&self) -> Result<(), ReleaseError> {
         let DecisionContext { now, lane, only, addressed_groups, own_country, exercise, object, .. } = &self.situation;
-        let of_a_release = DecisionContext {
+        let expected = DecisionContext {
             lane: *lane,
             only: *only,
             addressed_groups: addressed_groups.clone(),
@@ -265,10 +271,11 @@ impl ReleaseAudit {
             object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
             ..DecisionContext::new(*now, *own_country)
         };
-        require(self.situation == of_a_release, "the decision context is invalid for a release")?;
+        require(self.situation == expected, "the decision context is invalid for a release")?;
+
         let container = self.container_class().and_then(|class| self.classes.get(class as usize));
-        let follows = container.is_some_and(|container| container.exercise == *exercise);
-        require(follows, "the exercise flag does not match the container's marking")
+        let is_flag_consistent = container.is_some_and(|container| container.exercise == *exercise);
+        require(is_flag_consistent, "the exercise flag does not match the container's marking")
     }
 
     fn check_answers(&self) -> Result<(), ReleaseError> {
@@ -277,6 +284,7 @@ impl ReleaseAudit {
             require(*answer <= next, "the entries of `answers` are not in order of first use")?;
             next += u32::from(*answer == next);
         }
+
         require(usize::try_from(next).ok() == Some(self.answers.len()), "`answers` has an unused entry")?;
         require(BTreeSet::from_iter(&self.answers).len() == self.answers.len(), "`answers` contains a duplicate")
     }
@@ -286,8 +294,11 @@ impl ReleaseAudit {
 fn engine_of(bytes: &[u8]) -> Option<&str> {
     let mut decoder = Decoder::new(bytes);
     decoder.map().ok()?;
-    let first = decoder.u8().ok()?;
-    (first == 0).then(|| decoder.str().ok()).flatten()
+    let first_key = decoder.u8().ok()?;
+    if first_key != 0 {
+        return None;
+    }
+    decoder.str().ok()
 }
 
 fn require(holds: bool, fault: &'static str) -> Result<(), ReleaseError> {

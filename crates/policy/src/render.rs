@@ -113,6 +113,7 @@ pub fn to_text(plan: &ReleasePlan) -> String {
         plan.hubs.len(),
         plan.views.len(),
     );
+
     for hub in &plan.hubs {
         hub_text(&mut out, plan, hub);
     }
@@ -147,15 +148,17 @@ fn hub_text(out: &mut String, plan: &ReleasePlan, hub: &HubPlan) {
 }
 
 fn how(plan: &ReleasePlan, hub: &HubPlan) -> String {
-    let Some((number, view)) = hub.view.and_then(|at| Some((at + 1, plan.views.get(at)?))) else {
-        return String::new();
-    };
+    let Some(index) = hub.view else { return String::new() };
+    let Some(view) = plan.views.get(index) else { return String::new() };
+    let number = index + 1;
+
     let shared = match view.hubs.len() {
         1 => String::new(),
         hubs => format!(" shared by {hubs} hubs"),
     };
     let duties: BTreeSet<Obligation> = view.obligations.values().flatten().copied().collect();
     let done: String = duties.into_iter().map(|duty| format!(", {}", duty.done())).collect();
+
     match view.carriage {
         DeliveryMode::Audience => format!(": view {number}{shared}, relayed by {}{done}", view.relay.words()),
         DeliveryMode::Direct => format!(": view {number}{shared}, direct delivery only{done}"),
@@ -170,12 +173,13 @@ fn types(plan: &ReleasePlan, units: &[u32]) -> String {
             by_type.entry((*kind, type_name)).or_default().push(*index);
         }
     }
-    let words = by_type.iter().map(|((kind, name), units)| match kind {
+
+    let parts = by_type.iter().map(|((kind, name), units)| match kind {
         UnitKind::Container => format!("the container (#{})", ranges(units)),
         UnitKind::Attribute => format!("{} {name} (#{})", units.len(), ranges(units)),
         kind => format!("{} {} {name} (#{})", units.len(), kind_name(*kind), ranges(units)),
     });
-    words.collect::<Vec<_>>().join(", ")
+    parts.collect::<Vec<_>>().join(", ")
 }
 
 fn ranges(units: &[u32]) -> String {
@@ -196,6 +200,7 @@ fn held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
         entry.units.push(held.unit);
         entry.also.extend(others.iter().map(|rule| rule.id.clone()));
     }
+
     let mut held: Vec<HeldJson> = by_rule.into_values().collect();
     for entry in &mut held {
         entry.also.sort();

@@ -68,6 +68,7 @@ impl BundleSet {
         if let Some(engine) = last.as_ref().filter(|engine| engine.bundles() == digests) {
             return Ok(Arc::clone(engine));
         }
+
         let bundle =
             |digest| self.get(digest).cloned().ok_or_else(|| format!("policy bundle `{digest}` is not available"));
         let bundles: Vec<PolicyBundle> = digests.iter().map(bundle).collect::<Result<_, _>>()?;
@@ -132,31 +133,38 @@ fn replay_current(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
     }
 }
 
+/// Evaluates every logged decision again with `engine`, and reports the first that comes out differently.
 fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
     let mut decisions = 0;
     for (class, marking) in (0u32..).zip(&audit.classes) {
-        for (at, recipient) in audit.recipients.iter().enumerate() {
-            let (Some(input), Some(logged)) = (audit.input(class, at), audit.answer(class, at)) else {
+        for (index, recipient) in audit.recipients.iter().enumerate() {
+            let (Some(input), Some(logged)) = (audit.input(class, index), audit.answer(class, index)) else {
                 return ReplayResult::Malformed { reason: "a decision is missing".to_owned() };
             };
+
+            // Policy was never asked about what lies outside a history grant, so there is nothing to replay.
             if audit.is_history() && *logged == RecordedDecision::outside_history_grant() {
                 continue;
             }
-            let found = RecordedDecision::from(engine.decide(&input).as_ref());
-            if found != *logged {
+
+            let replayed = RecordedDecision::from(engine.decide(&input).as_ref());
+            if replayed != *logged {
                 let logged = logged.to_string();
-                return ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found: found.to_string() };
+                return ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found: replayed.to_string() };
             }
             decisions += 1;
         }
-        let found = engine.relay(marking, &audit.context());
+
+        // Each marking class also has one decision on who may relay its ciphertext.
+        let replayed = engine.relay(marking, &audit.context());
         let logged = audit.relay.get(class as usize).copied();
-        if logged != Some(found) {
+        if logged != Some(replayed) {
             let logged = logged.map_or("nothing", |scope| scope.words()).to_owned();
-            return ReplayResult::Differs { class, hub: None, logged, found: found.words().to_owned() };
+            return ReplayResult::Differs { class, hub: None, logged, found: replayed.words().to_owned() };
         }
         decisions += 1;
     }
+
     ReplayResult::Confirmed { decisions }
 }
 

@@ -53,18 +53,21 @@ impl PolicySourceText {
 
     /// Maps a line of the concatenated text to its file and line. Lines count from 1.
     pub(crate) fn file_at(&self, line: usize) -> (&Path, usize) {
-        let file = self.files.iter().rev().find(|(before, _)| *before < line);
-        file.map_or((Path::new(""), line), |(before, path)| (path, line - before))
+        match self.files.iter().rev().find(|(lines_before, _)| *lines_before < line) {
+            Some((lines_before, path)) => (path, line - lines_before),
+            None => (Path::new(""), line),
+        }
     }
 
     fn add(&mut self, path: &Path) -> Result<(), SourceError> {
-        let cannot = |source| SourceError::Read { path: path.to_owned(), source };
-        let room = SOURCE_BYTES_MAX - self.text.len();
+        let read_error = |source| SourceError::Read { path: path.to_owned(), source };
+        let bytes_left = SOURCE_BYTES_MAX - self.text.len();
         let mut text = String::new();
-        File::open(path).map_err(cannot)?.take(room as u64).read_to_string(&mut text).map_err(cannot)?;
-        if text.len() == room {
+        File::open(path).map_err(read_error)?.take(bytes_left as u64).read_to_string(&mut text).map_err(read_error)?;
+        if text.len() == bytes_left {
             return Err(SourceError::TooLarge { path: path.to_owned() });
         }
+
         self.files.push((self.text.lines().count(), path.to_owned()));
         self.text.push_str(&text);
         if !text.ends_with('\n') {
@@ -79,10 +82,10 @@ impl PolicySourceText {
 /// # Errors
 /// A directory that cannot be read, or has more than [`SOURCE_FILES_MAX`] of them.
 pub fn files(directory: &Path, extension: &str) -> Result<Vec<PathBuf>, SourceError> {
-    let cannot = |source| SourceError::Read { path: directory.to_owned(), source };
+    let read_error = |source| SourceError::Read { path: directory.to_owned(), source };
     let mut files = Vec::new();
-    for entry in fs::read_dir(directory).map_err(cannot)? {
-        let path = entry.map_err(cannot)?.path();
+    for entry in fs::read_dir(directory).map_err(read_error)? {
+        let path = entry.map_err(read_error)?.path();
         if path.extension().is_some_and(|found| found == extension) {
             files.push(path);
         }

@@ -18,7 +18,9 @@ pub(crate) fn statements(text: &str) -> Vec<Statement<'_>> {
     for end in bare.match_indices(';').map(|(at, _)| at + 1).chain([bare.len()]) {
         let code = bare.get(from..end).unwrap_or_default();
         let start = from + code.len() - code.trim_start().len();
-        if let Some(text) = text.get(start..end).filter(|_| !code.trim().is_empty()) {
+        if !code.trim().is_empty()
+            && let Some(text) = text.get(start..end)
+        {
             let effect = ["permit", "forbid"].into_iter().filter_map(|word| code.find(word)).min();
             statements.push(Statement { text, start, effect: effect.map_or(start, |at| from + at) });
         }
@@ -27,7 +29,8 @@ pub(crate) fn statements(text: &str) -> Vec<Statement<'_>> {
     statements
 }
 
-/// The text with a blank for each byte of a comment or of something in quotes.
+/// Replaces each byte of a comment or a string literal with a space, so that offsets into the result also fit
+/// `text`.
 pub(crate) fn without_quotes_and_comments(text: &str) -> String {
     #[derive(PartialEq)]
     enum LexerState {
@@ -35,29 +38,34 @@ pub(crate) fn without_quotes_and_comments(text: &str) -> String {
         Quotes,
         Comment,
     }
-    let mut within = LexerState::Code;
-    let mut bare = String::with_capacity(text.len());
+
+    let mut state = LexerState::Code;
+    let mut masked = String::with_capacity(text.len());
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
-        let mut blank = character.len_utf8();
-        within = match (within, character) {
-            (LexerState::Code, '"') => LexerState::Quotes,
-            (LexerState::Code, '/') if characters.peek() == Some(&'/') => LexerState::Comment,
+        let mut bytes_to_mask = character.len_utf8();
+        match (&state, character) {
+            (LexerState::Code, '"') => state = LexerState::Quotes,
+            (LexerState::Code, '/') if characters.peek() == Some(&'/') => state = LexerState::Comment,
+            // Only ASCII code is copied. Everything else is masked below.
             (LexerState::Code, _) if character.is_ascii() => {
-                bare.push(character);
-                blank = 0;
-                LexerState::Code
+                masked.push(character);
+                continue;
             }
+            // Consume the escaped character too, because it may be a quote.
             (LexerState::Quotes, '\\') => {
-                blank += characters.next().map_or(0, char::len_utf8);
-                LexerState::Quotes
+                if let Some(escaped) = characters.next() {
+                    bytes_to_mask += escaped.len_utf8();
+                }
             }
-            (LexerState::Quotes, '"') | (LexerState::Comment, '\n') => LexerState::Code,
-            (within, _) => within,
-        };
-        bare.extend(std::iter::repeat_n(' ', blank));
+            (LexerState::Quotes, '"') | (LexerState::Comment, '\n') => state = LexerState::Code,
+            _ => {}
+        }
+
+        masked.extend(std::iter::repeat_n(' ', bytes_to_mask));
     }
-    bare
+
+    masked
 }
 
 #[cfg(test)]

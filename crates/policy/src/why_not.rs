@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 
 use crate::engine::Engine;
 use crate::explain::units_by_class;
-use crate::input::{DecisionInput, Principal};
+use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass, Principal};
 use crate::release::ReleaseAudit;
 
 pub use self::{ReleaseSuggestions as WhyNot, SuggestedChange as Change, SuggestionBudget as Tries}; // former names
@@ -87,49 +87,56 @@ pub fn why_not(
     table: &ReleaseAudit,
     recipient: usize,
     groups: &BTreeSet<GroupId>,
-    tries: &mut SuggestionBudget,
+    budget: &mut SuggestionBudget,
 ) -> Vec<ReleaseSuggestions> {
     let released = table.released_classes(recipient);
     let container = table.container_class().and_then(|class| table.input(class, recipient));
-    let mut found = Vec::new();
+
+    let mut suggestions = Vec::new();
     for (class, units) in units_by_class(table).into_iter().filter(|(class, _)| !released.contains(class)) {
         let Some(input) = table.input(class, recipient) else { continue };
+
         // A unit is released only with its container, so the changes must permit both.
-        let mut both: Vec<DecisionInput> = container.iter().filter(|one| **one != input).cloned().collect();
-        both.push(input);
-        found.push(ReleaseSuggestions { units, ways: ways(engine, &both, groups, tries) });
+        let mut inputs: Vec<DecisionInput> = container.iter().filter(|other| **other != input).cloned().collect();
+        inputs.push(input);
+        suggestions.push(ReleaseSuggestions { units, ways: ways(engine, &inputs, groups, budget) });
     }
-    found.sort_by(|a, b| a.units.cmp(&b.units));
-    found
+
+    suggestions.sort_by(|a, b| a.units.cmp(&b.units));
+    suggestions
 }
 
-/// The smallest sets of changes under which everything is permitted.
+/// Finds the smallest sets of changes under which policy permits all `inputs`. Stops early when `budget` is spent.
 fn ways(
     engine: &Engine,
     inputs: &[DecisionInput],
     groups: &BTreeSet<GroupId>,
-    tries: &mut SuggestionBudget,
+    budget: &mut SuggestionBudget,
 ) -> Vec<Vec<SuggestedChange>> {
-    let candidates: BTreeSet<SuggestedChange> = inputs.iter().flat_map(|input| candidates(input, groups)).collect();
-    let candidates: Vec<SuggestedChange> = candidates.into_iter().collect();
-    let permitted =
-        |way: &[SuggestedChange]| inputs.iter().all(|input| engine.evaluate(&changed(input, way)).is_permit());
-    let mut found: Vec<Vec<SuggestedChange>> = Vec::new();
+    // The set removes duplicates, and sorts the changes from least to most effort.
+    let distinct: BTreeSet<SuggestedChange> = inputs.iter().flat_map(|input| candidates(input, groups)).collect();
+    let sorted_changes: Vec<SuggestedChange> = distinct.into_iter().collect();
+
+    let mut solutions: Vec<Vec<SuggestedChange>> = Vec::new();
     for size in 1..=CHANGES_MAX {
-        for way in combinations(&candidates, size) {
-            if found.len() == WAYS_MAX || tries.are_used_up() {
-                return found;
+        for changes in combinations(&sorted_changes, size) {
+            if solutions.len() == WAYS_MAX || budget.are_used_up() {
+                return solutions;
             }
-            if found.iter().any(|known| known.iter().all(|one| has_kind(&way, one))) {
+
+            // A set that includes a known solution is not minimal.
+            if solutions.iter().any(|solution| solution.iter().all(|change| has_kind(&changes, change))) {
                 continue;
             }
-            tries.0 -= 1;
-            if permitted(&way) {
-                found.push(way);
+
+            budget.0 -= 1;
+            if inputs.iter().all(|input| engine.evaluate(&changed(input, &changes)).is_permit()) {
+                solutions.push(changes);
             }
         }
     }
-    found
+
+    solutions
 }
 
 /// Whether `way` has a change of the same variant. Once a stricter label suffices, laxer ones need not be suggested.
@@ -142,6 +149,7 @@ fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChan
     if size == 0 {
         return vec![Vec::new()];
     }
+
     let mut all = Vec::new();
     for (number, first) in items.iter().enumerate() {
         let rest = items.get(number + 1..).unwrap_or_default();
@@ -151,44 +159,96 @@ fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChan
     all
 }
 
-/// Changes that could make a difference to this input.
+/// Lists the changes that could turn a denied release into a permitted one, in no particular order. `groups` are
+/// the recipient's sharing groups.
 fn candidates(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
     let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return Vec::new() };
-    let elsewhere = marking.releasable_to.as_ref().is_some_and(|list| !list.contains(&hub.country));
-    let single = [
-        (!hub.named).then_some(SuggestedChange::NameHub),
-        situation.only.then_some(SuggestedChange::WithoutOnly),
-        marking.not_before.filter(|time| situation.now < *time).map(SuggestedChange::Wait),
-        (marking.exercise && !situation.exercise).then_some(SuggestedChange::WholeExercise),
-        (marking.identifier_role != IdentifierRole::Attacker || marking.held == Some(HeldReason::UnknownRole))
-            .then_some(SuggestedChange::AttackersIdentifier),
-        matches!(marking.held, Some(HeldReason::UnknownLabel | HeldReason::LookAlikeLabel))
-            .then_some(SuggestedChange::CorrectLabel),
-        (elsewhere || marking.not_releasable_to.contains(&hub.country))
-            .then_some(SuggestedChange::AllowCountry(hub.country)),
-        (marking.releasable_to_hubs.is_some() || marking.not_releasable_to_hubs.contains(&hub.hub))
-            .then_some(SuggestedChange::AllowHub),
-        marking.groups.is_some().then_some(SuggestedChange::LiftGroups),
-        marking.destroy_by.filter(|time| *time <= situation.now).map(|_| SuggestedChange::KeepLonger),
-        (hub.status != HubStatus::Active).then_some(SuggestedChange::ActiveMember),
-    ];
-    let addressed =
-        groups.difference(&situation.addressed_groups).take(GROUPS_MAX).copied().map(SuggestedChange::AddressGroup);
-    let joined = marking.groups.iter().flat_map(|list| list.difference(&hub.groups)).take(GROUPS_MAX).copied();
-    let labels =
-        Tlp::ALL.into_iter().filter(|tlp| *tlp < marking.tlp).map(|tlp| SuggestedChange::Relabel(Reverse(tlp)));
-    single.into_iter().flatten().chain(addressed).chain(joined.map(SuggestedChange::JoinGroup)).chain(labels).collect()
+    let mut changes = list_marking_changes(marking, hub, situation);
+
+    // Publish differently, or later.
+    if !hub.named {
+        changes.push(SuggestedChange::NameHub);
+    }
+    for group in groups.difference(&situation.addressed_groups).take(GROUPS_MAX) {
+        changes.push(SuggestedChange::AddressGroup(*group));
+    }
+    if situation.only {
+        changes.push(SuggestedChange::WithoutOnly);
+    }
+    if let Some(embargo_end) = marking.not_before
+        && situation.now < embargo_end
+    {
+        changes.push(SuggestedChange::Wait(embargo_end));
+    }
+    if marking.exercise && !situation.exercise {
+        changes.push(SuggestedChange::WholeExercise);
+    }
+
+    // Change the recipient's memberships.
+    if let Some(marked_groups) = &marking.groups {
+        for group in marked_groups.difference(&hub.groups).take(GROUPS_MAX) {
+            changes.push(SuggestedChange::JoinGroup(*group));
+        }
+    }
+    if hub.status != HubStatus::Active {
+        changes.push(SuggestedChange::ActiveMember);
+    }
+
+    changes
 }
 
-fn changed(input: &DecisionInput, way: &[SuggestedChange]) -> DecisionInput {
+/// Lists the ways to relax `marking` that could let `hub` receive the content.
+fn list_marking_changes(
+    marking: &MarkingClass,
+    hub: &HubPrincipal,
+    situation: &DecisionContext,
+) -> Vec<SuggestedChange> {
+    let mut changes = Vec::new();
+
+    // Resolve what needs a person's review.
+    if marking.identifier_role != IdentifierRole::Attacker || marking.held == Some(HeldReason::UnknownRole) {
+        changes.push(SuggestedChange::AttackersIdentifier);
+    }
+    if matches!(marking.held, Some(HeldReason::UnknownLabel | HeldReason::LookAlikeLabel)) {
+        changes.push(SuggestedChange::CorrectLabel);
+    }
+
+    // Widen the audience.
+    let is_for_other_countries = marking.releasable_to.as_ref().is_some_and(|list| !list.contains(&hub.country));
+    if is_for_other_countries || marking.not_releasable_to.contains(&hub.country) {
+        changes.push(SuggestedChange::AllowCountry(hub.country));
+    }
+    if marking.releasable_to_hubs.is_some() || marking.not_releasable_to_hubs.contains(&hub.hub) {
+        changes.push(SuggestedChange::AllowHub);
+    }
+    if marking.groups.is_some() {
+        changes.push(SuggestedChange::LiftGroups);
+    }
+    for tlp in Tlp::ALL {
+        if tlp < marking.tlp {
+            changes.push(SuggestedChange::Relabel(Reverse(tlp)));
+        }
+    }
+
+    let is_expired = marking.destroy_by.is_some_and(|deadline| deadline <= situation.now);
+    if is_expired {
+        changes.push(SuggestedChange::KeepLonger);
+    }
+
+    changes
+}
+
+fn changed(input: &DecisionInput, changes: &[SuggestedChange]) -> DecisionInput {
     let mut input = input.clone();
-    way.iter().for_each(|change| change.apply(&mut input));
+    changes.iter().for_each(|change| change.apply(&mut input));
     input
 }
 
 impl SuggestedChange {
+    /// Edits the input of a release decision as if this change had been made, so that policy can be asked again.
     fn apply(&self, input: &mut DecisionInput) {
         let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return };
+
         match self {
             Self::NameHub => hub.named = true,
             Self::AddressGroup(group) => {
@@ -197,17 +257,24 @@ impl SuggestedChange {
             }
             Self::WithoutOnly => situation.only = false,
             Self::Wait(until) => situation.now = situation.now.max(*until),
-            Self::WholeExercise => (marking.exercise, situation.exercise) = (true, true),
+            Self::WholeExercise => {
+                marking.exercise = true;
+                situation.exercise = true;
+            }
             Self::AttackersIdentifier => {
                 marking.identifier_role = IdentifierRole::Attacker;
                 // An attacker's identifiers are not personal data and have no coarser forms.
                 marking.findings.personal_data.clear();
                 marking.findings.coarser.clear();
-                marking.held = marking.held.filter(|reason| *reason != HeldReason::UnknownRole);
+                if marking.held == Some(HeldReason::UnknownRole) {
+                    marking.held = None;
+                }
             }
             Self::CorrectLabel => marking.held = None,
             Self::AllowCountry(country) => {
-                marking.releasable_to.as_mut().map(|list| list.insert(*country));
+                if let Some(allowed) = &mut marking.releasable_to {
+                    allowed.insert(*country);
+                }
                 marking.not_releasable_to.remove(country);
             }
             Self::AllowHub => {
@@ -220,8 +287,10 @@ impl SuggestedChange {
             Self::LiftGroups => marking.groups = None,
             Self::KeepLonger => marking.destroy_by = None,
             Self::Relabel(Reverse(label)) => {
+                // The same change is applied to a unit and its container. It must not tighten either.
                 if marking.tlp > *label {
-                    (marking.tlp, marking.tlp_is_default) = (*label, false);
+                    marking.tlp = *label;
+                    marking.tlp_is_default = false;
                 }
             }
             Self::ActiveMember => hub.status = HubStatus::Active,

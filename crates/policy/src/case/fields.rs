@@ -31,8 +31,11 @@ impl<'a> CaseTableReader<'a> {
 
     /// Fails if the table has a key that was never read.
     pub(super) fn end(self) -> Result<(), CaseError> {
-        let unknown = self.values.into_iter().flat_map(Map::keys).find(|key| !self.known.contains(&key.as_str()));
-        unknown.map_or(Ok(()), |key| Err(CaseError::Unknown { name: self.name(key), known: self.known.join(", ") }))
+        let Some(values) = self.values else { return Ok(()) };
+        match values.keys().find(|key| !self.known.contains(&key.as_str())) {
+            Some(key) => Err(CaseError::Unknown { name: self.name(key), known: self.known.join(", ") }),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn missing(&self, key: &str) -> CaseError {
@@ -90,11 +93,11 @@ impl<'a> CaseTableReader<'a> {
     }
 
     pub(super) fn word<T: PolicyEnum>(&mut self, key: &'static str) -> Result<Option<T>, CaseError> {
-        self.read(key, &T::WORDS.join(", "), |value| T::of_word(value.as_str()?))
+        self.read(key, &T::WORDS.join(", "), |value| T::from_word(value.as_str()?))
     }
 
     pub(super) fn words<T: PolicyEnum + Ord>(&mut self, key: &'static str) -> Result<BTreeSet<T>, CaseError> {
-        Ok(self.read(key, &T::WORDS.join(", "), |value| set(value, T::of_word))?.unwrap_or_default())
+        Ok(self.read(key, &T::WORDS.join(", "), |value| set(value, T::from_word))?.unwrap_or_default())
     }
 
     fn read<T>(
@@ -105,9 +108,12 @@ impl<'a> CaseTableReader<'a> {
     ) -> Result<Option<T>, CaseError> {
         self.known.push(key);
         let Some(value) = self.values.and_then(|values| values.get(key)) else { return Ok(None) };
-        let wrong =
-            || CaseError::Value { name: self.name(key), value: value.to_string(), expected: expected.to_owned() };
-        read(value).map(Some).ok_or_else(wrong)
+        match read(value) {
+            Some(parsed) => Ok(Some(parsed)),
+            None => {
+                Err(CaseError::Value { name: self.name(key), value: value.to_string(), expected: expected.to_owned() })
+            }
+        }
     }
 
     fn name(&self, key: &str) -> String {

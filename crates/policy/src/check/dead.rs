@@ -31,17 +31,21 @@ impl<'a> AnalysedRule<'a> {
     }
 }
 
-/// Returns a warning for each rule in `written` that has no effect.
-pub(super) fn faults(written: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<UnlocatedFinding> {
-    let rules: Vec<AnalysedRule<'_>> = written.iter().map(|one| AnalysedRule::of(&one.policy)).collect();
+/// Returns a warning for each rule in `policies` that has no effect.
+pub(super) fn faults(policies: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<UnlocatedFinding> {
+    let rules: Vec<AnalysedRule<'_>> = policies.iter().map(|parsed| AnalysedRule::of(&parsed.policy)).collect();
     let baseline: Vec<AnalysedRule<'_>> = baseline.iter().map(AnalysedRule::of).collect();
-    let compared = if rules.len() + baseline.len() > COMPARED_MAX { &[] } else { rules.as_slice() };
+
+    // Comparing every pair takes quadratic time, so it is skipped for a very large policy.
+    let compared_rules = if rules.len() + baseline.len() > COMPARED_MAX { &[] } else { rules.as_slice() };
+
     let mut faults = Vec::new();
-    for (number, (one, rule)) in written.iter().zip(&rules).enumerate() {
+    for (index, (parsed, rule)) in policies.iter().zip(&rules).enumerate() {
         let mut warn = |message: String, hint: &str| {
-            let range = one.statement.head();
+            let range = parsed.statement.head();
             faults.push(UnlocatedFinding { severity: Severity::Warning, message, hint: hint.to_owned(), range });
         };
+
         if rule.terms.as_deref().is_some_and(contradicts_itself) {
             warn(
                 "this rule never applies: its conditions exclude each other".to_owned(),
@@ -49,6 +53,7 @@ pub(super) fn faults(written: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<U
             );
             continue;
         }
+
         if let Some(other) = baseline.iter().find(|other| covers(other, rule)) {
             let id = other.policy.annotation("id").unwrap_or_default();
             warn(
@@ -57,9 +62,10 @@ pub(super) fn faults(written: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<U
             );
             continue;
         }
+
         // Of two equivalent rules, report the later one.
-        let earlier = compared.iter().take(number);
-        let later = compared.iter().skip(number + 1).filter(|other| !covers(rule, other));
+        let earlier = compared_rules.iter().take(index);
+        let later = compared_rules.iter().skip(index + 1).filter(|other| !covers(rule, other));
         if let Some(other) = earlier.chain(later).find(|other| covers(other, rule)) {
             let id = other.policy.annotation("id").unwrap_or_default();
             warn(
@@ -68,18 +74,26 @@ pub(super) fn faults(written: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<U
             );
         }
     }
+
     faults
 }
 
 /// Whether the condition requires a subexpression to be both true and false, or an attribute to equal two different values.
 fn contradicts_itself(terms: &[ConditionTerm]) -> bool {
-    let clash = |a: &ConditionTerm, b: &ConditionTerm| {
-        let opposite = a.expr == b.expr && a.holds != b.holds;
-        let two_values =
-            a.holds && b.holds && matches!((value(a), value(b)), (Some(a), Some(b)) if a.0 == b.0 && a.1 != b.1);
-        opposite || two_values
-    };
-    terms.iter().enumerate().any(|(number, a)| terms.iter().skip(number + 1).any(|b| clash(a, b)))
+    terms.iter().enumerate().any(|(index, a)| terms.iter().skip(index + 1).any(|b| are_contradictory(a, b)))
+}
+
+fn are_contradictory(a: &ConditionTerm, b: &ConditionTerm) -> bool {
+    if a.expr == b.expr && a.holds != b.holds {
+        return true;
+    }
+    if !a.holds || !b.holds {
+        return false;
+    }
+
+    let Some((attribute_a, literal_a)) = value(a) else { return false };
+    let Some((attribute_b, literal_b)) = value(b) else { return false };
+    attribute_a == attribute_b && literal_a != literal_b
 }
 
 fn value(term: &ConditionTerm) -> Option<(String, &Expr)> {

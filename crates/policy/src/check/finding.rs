@@ -66,6 +66,7 @@ fn place(source: &PolicySourceText, range: Range<usize>) -> SourceLocation {
     let line_start = before.rfind('\n').map_or(0, |at| at + 1);
     let (file, line) = source.file_at(before.matches('\n').count() + 1);
     let marked = text.get(range).and_then(|marked| marked.lines().next()).unwrap_or_default();
+
     SourceLocation {
         file: file.display().to_string(),
         line,

@@ -18,18 +18,21 @@ const EXPORT_ONLY: &str = "this rule forbids `export` but not `serve`: people of
 const EXPORT_HINT: &str =
     r#"write action in [Action::"serve", Action::"export"], or name the outputs that you mean with context.surface"#;
 
-/// Returns a warning for each such rule, unless another rule closes the gap or the condition shows that it is intended.
-pub(super) fn faults(written: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
-    let rules: Vec<ForbidRule<'_>> = written.iter().filter_map(ForbidRule::of).collect();
+/// Warns of each rule that forbids only one of the actions `serve` and `export`, unless its condition shows that
+/// this is intended.
+pub(super) fn faults(policies: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
+    let rules: Vec<ForbidRule<'_>> = policies.iter().filter_map(ForbidRule::of).collect();
 
     let mut faults = Vec::new();
     for rule in &rules {
-        let (named, missing, message, hint) = match (rule.forbids(SERVE), rule.forbids(EXPORT)) {
+        let (named_action, missing_action, message, hint) = match (rule.forbids(SERVE), rule.forbids(EXPORT)) {
             (true, false) => (SERVE, EXPORT, SERVE_ONLY, SERVE_HINT),
             (false, true) if !rule.is_about_exports() => (EXPORT, SERVE, EXPORT_ONLY, EXPORT_HINT),
             _ => continue,
         };
-        if rules.iter().take(COMPARED_MAX).any(|other| other.forbids(missing) && other.applies_whenever(rule)) {
+
+        // Another rule may close the gap.
+        if rules.iter().take(COMPARED_MAX).any(|other| other.forbids(missing_action) && other.applies_whenever(rule)) {
             continue;
         }
 
@@ -37,7 +40,7 @@ pub(super) fn faults(written: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
             severity: Severity::Warning,
             message: message.to_owned(),
             hint: hint.to_owned(),
-            range: rule.parsed.statement.find(named),
+            range: rule.parsed.statement.find(named_action),
         });
     }
     faults

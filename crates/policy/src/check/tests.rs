@@ -53,11 +53,17 @@ fn what_passes_loads_and_what_does_not_load_does_not_pass() {
     let checked_fine = checked(&fine);
     assert!(checked_fine.findings.is_empty() && engine(&fine).is_ok());
     assert_eq!(checked_fine.rules.iter().map(|rule| rule.id.as_str()).collect::<Vec<_>>(), ["not-to-lu"]);
-    for broken in
-        [fine.replace("@words(\"x\")", ""), fine.repeat(2), fine.replace("release", "oblige"), fine.replace(';', "")]
-    {
-        assert!(!checked(&broken).is_ok() && engine(&broken).is_err(), "{broken}");
-    }
+
+    let load_error = |broken: String| {
+        assert!(!checked(&broken).is_ok(), "{broken}");
+        engine(&broken).unwrap_err()
+    };
+    let without_words = load_error(fine.replace("@words(\"x\")", ""));
+    assert!(matches!(without_words, EngineError::Annotation { fault: RuleAnnotationError::Words, .. }));
+    assert!(matches!(load_error(fine.repeat(2)), EngineError::Annotation { fault: RuleAnnotationError::IdTwice, .. }));
+    // `oblige` also applies to clients, which have no country.
+    assert!(matches!(load_error(fine.replace("release", "oblige")), EngineError::Text { .. }));
+    assert!(matches!(load_error(fine.replace(';', "")), EngineError::Text { .. }));
 }
 
 #[test]

@@ -14,17 +14,17 @@ pub(super) struct RoleTags(BTreeMap<Vec<PathStep>, IdentifierRole>);
 
 impl RoleTags {
     pub(super) fn of(schema: &dyn Schema, units: &Units) -> Self {
-        let mut answers: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
+        let mut roles: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
         for unit in units.of_kind(UnitKind::Tag) {
             for (tag, text) in labels(schema, &unit) {
                 let role = IdentifierRole::of_tag(&text.replace(char::is_whitespace, "").to_ascii_lowercase());
                 if let (Some(role), Some(element)) = (role, owner(&tag.path)) {
-                    let said = answers.entry(element.to_vec()).or_default();
-                    *said = role.max(*said);
+                    let element_role = roles.entry(element.to_vec()).or_default();
+                    *element_role = role.max(*element_role);
                 }
             }
         }
-        Self(answers)
+        Self(roles)
     }
 
     /// The role tagged on the unit's element, if any.
@@ -32,10 +32,19 @@ impl RoleTags {
         if self.0.is_empty() {
             return None;
         }
+
+        let first = unit.attributes.first()?;
         let element = answering_element(unit);
+        if let Some(role) = self.0.get(element) {
+            return Some(*role);
+        }
+        if !element.is_empty() {
+            return None;
+        }
+
         // A wrapped event, such as `{"Event": ...}`, has the wrapper's key as its path.
-        let wrapper = unit.attributes.first()?.path.get(..1).filter(|_| element.is_empty());
-        self.0.get(element).or_else(|| self.0.get(wrapper?)).copied()
+        let wrapper = first.path.get(..1)?;
+        self.0.get(wrapper).copied()
     }
 }
 
@@ -50,8 +59,8 @@ pub fn answering_element(unit: &Unit) -> &[PathStep] {
 }
 
 /// Replaces an unknown role with the tagged one, if any.
-pub(super) fn settled(role: IdentifierRole, answer: Option<IdentifierRole>) -> IdentifierRole {
-    if role == IdentifierRole::Unknown { answer.unwrap_or(role) } else { role }
+pub(super) fn settled(role: IdentifierRole, tagged_role: Option<IdentifierRole>) -> IdentifierRole {
+    if role == IdentifierRole::Unknown { tagged_role.unwrap_or(role) } else { role }
 }
 
 /// The path of the element that carries a tag: the parent of the tag's list.

@@ -131,11 +131,20 @@ pub(super) fn mark_in(text: &str) -> Option<ClassificationAuthority> {
     }
 
     let words = normalise_words(text);
-    let marks = SEARCH.find_overlapping_iter(&words).filter_map(|found| {
-        let (_, written, authority) = MARKS.get(found.pattern().as_usize())?;
-        written.counts(words.get(found.range())?).then_some(*authority)
-    });
-    marks.max().or_else(|| text.split(ends_a_remark).flat_map(|part| part.split(" - ")).find_map(mark_alone))
+    let mut strongest = None;
+    for found in SEARCH.find_overlapping_iter(&words) {
+        if let Some((_, required_case, authority)) = MARKS.get(found.pattern().as_usize())
+            && let Some(mark) = words.get(found.range())
+            && required_case.counts(mark)
+        {
+            strongest = strongest.max(Some(*authority));
+        }
+    }
+    if strongest.is_some() {
+        return strongest;
+    }
+
+    text.split(ends_a_remark).flat_map(|part| part.split(" - ")).find_map(mark_alone)
 }
 
 /// Marks that also occur in prose and file names. They match only in isolation (alone on a line, in brackets, before a colon),
@@ -163,6 +172,7 @@ fn mark_alone(part: &str) -> Option<ClassificationAuthority> {
     if part.len() > ALONE_BYTES_MAX || !part.starts_with(char::is_uppercase) {
         return None;
     }
+
     let words = normalise_words(part);
     let (mark, authority) = ALONE.into_iter().find(|(mark, _)| mark.eq_ignore_ascii_case(words.trim()))?;
     // A single word could be a password or nickname, so it must be all upper case.
@@ -171,8 +181,10 @@ fn mark_alone(part: &str) -> Option<ClassificationAuthority> {
 
 /// Normalises text: collapses separators to one space, and removes accents and invisible characters.
 fn normalise_words(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 2);
-    out.push(' ');
+    // The result begins and ends with a space, so that a search for " WORD " matches whole words everywhere.
+    let mut normalised = String::with_capacity(text.len() + 2);
+    normalised.push(' ');
+
     for c in text.chars().filter(|c| !super::phrases::is_invisible(*c)) {
         let folded = match c {
             'à'..='å' => 'a',
@@ -186,14 +198,16 @@ fn normalise_words(text: &str) -> String {
             c if c.is_alphanumeric() => '0',
             _ => ' ',
         };
-        if folded != ' ' || !out.ends_with(' ') {
-            out.push(folded);
+
+        if folded != ' ' || !normalised.ends_with(' ') {
+            normalised.push(folded);
         }
     }
-    if !out.ends_with(' ') {
-        out.push(' ');
+
+    if !normalised.ends_with(' ') {
+        normalised.push(' ');
     }
-    out
+    normalised
 }
 
 #[cfg(test)]

@@ -14,18 +14,31 @@ use super::field::{identifier, text};
 pub(super) fn add(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
     let subject = identifier(schema, unit).map(|attribute| attribute.path.clone());
     let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;
+
     for attribute in take(&mut unit.attributes) {
         let is_subject = subject.as_ref() == Some(&attribute.path);
-        // A date that is a unit's main value is a date of birth, which rounding to the hour or day would not hide.
-        let is_of_time = |form: &CoarserForm| matches!(form, CoarserForm::Hour | CoarserForm::Day);
-        // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's pseudonym.
-        let is_guess = |form: &CoarserForm| *form == CoarserForm::Pseudonym && is_proposal;
-        let forms = CoarserForm::ALL.into_iter().filter(|form| is_of_time(form) != is_subject && !is_guess(form));
-        let forms =
-            forms.filter_map(|form| Some(beside(&attribute, form, coarser(form, &attribute, object, detectors)?)));
-        let forms: Vec<Attribute> = forms.collect();
+        let mut forms = Vec::new();
+        for form in CoarserForm::ALL {
+            if is_applicable(form, is_subject)
+                // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's.
+                && !(form == CoarserForm::Pseudonym && is_proposal)
+                && let Some(value) = coarser(form, &attribute, object, detectors)
+            {
+                forms.push(beside(&attribute, form, value));
+            }
+        }
+
         unit.attributes.push(attribute);
         unit.attributes.extend(forms);
+    }
+}
+
+/// Whether `form` suits a unit's main value (its subject), or one of its other fields.
+fn is_applicable(form: CoarserForm, is_subject: bool) -> bool {
+    match form {
+        // A date that is a unit's main value is a date of birth, which rounding to the hour or day would not hide.
+        CoarserForm::Hour | CoarserForm::Day => !is_subject,
+        _ => is_subject,
     }
 }
 

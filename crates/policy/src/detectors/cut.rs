@@ -4,6 +4,7 @@ use std::mem::take;
 use std::ops::Range;
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::FieldRoles;
 
 use super::answers::{RoleTags, settled};
@@ -37,14 +38,18 @@ pub(super) struct UnitSplitter<'a> {
 }
 
 impl<'a> UnitSplitter<'a> {
-    pub(super) const fn new(look: RoleDetector<'a>, restricted: &'a RestrictedValues, answers: &'a RoleTags) -> Self {
-        Self { look, restricted, answers, around: Vec::new() }
+    pub(super) const fn new(
+        role_detector: RoleDetector<'a>,
+        restricted: &'a RestrictedValues,
+        role_tags: &'a RoleTags,
+    ) -> Self {
+        Self { look: role_detector, restricted, answers: role_tags, around: Vec::new() }
     }
 
     /// Whether a unit needs neither a stricter marking nor splitting. Valid only if the same was true of all earlier units.
     pub(super) fn leaves_unchanged(&self, unit: &Unit) -> bool {
-        let (own, apart) = self.examine(unit, common_steps(&unit.attributes));
-        own.restriction.is_none() && apart.is_empty()
+        let (unit_finding, separable) = self.examine(unit, common_steps(&unit.attributes));
+        unit_finding.restriction.is_none() && separable.is_empty()
     }
 
     /// Marks the next unit. Yields it, followed by a new unit for each field that was split off.
@@ -55,56 +60,89 @@ impl<'a> UnitSplitter<'a> {
         }
         let inherited = self.around.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default();
         unit.marking = inherited.applied_to(&unit.marking);
+
         let depth = common_steps(&unit.attributes);
-        let (own, mut apart) = self.examine(&unit, depth);
-        if !own.restriction.is_none() {
-            let element = unit.attributes.first().and_then(|first| first.path.get(..depth));
-            // Only list members contain other units; a single field must not restrict its siblings.
-            let is_field = unit.kind == UnitKind::Other && unit.uuid.is_none() && fields(&unit).len() == 1;
-            let member =
-                element.filter(|element| !is_field && !matches!(element.last(), None | Some(PathStep::Key(_))));
-            self.around.extend(member.map(|element| (element.to_vec(), inherited.and(&own.restriction))));
-            unit.marking = own.restriction.applied_to(&unit.marking);
+        let (unit_finding, mut separable) = self.examine(&unit, depth);
+        if !unit_finding.restriction.is_none() {
+            if let Some(element) = find_list_member_path(&unit, depth) {
+                self.around.push((element.to_vec(), inherited.and(&unit_finding.restriction)));
+            }
+            unit.marking = unit_finding.restriction.applied_to(&unit.marking);
         }
-        apart.retain(|(_, finding)| finding.restriction.tightens(&unit.marking));
-        let moved = take_fields(&mut unit, depth, apart);
-        std::iter::once(MarkedUnit { unit, repeats: own.repeats }).chain(moved)
+
+        // Split off only the fields that are still more sensitive than the unit.
+        separable.retain(|(_, finding)| finding.restriction.tightens(&unit.marking));
+        let split_units = take_fields(&mut unit, depth, separable);
+        std::iter::once(MarkedUnit { unit, repeats: unit_finding.repeats }).chain(split_units)
     }
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.
     fn examine(&self, unit: &Unit, depth: usize) -> (FieldFinding, Vec<(Range<usize>, FieldFinding)>) {
         let schema = self.look.schema;
         let subject = identifier(schema, unit);
-        let answer = self.answers.on(unit);
+        let tagged_role = self.answers.on(unit);
         let fields = fields(unit);
-        let mut own = FieldFinding::default();
-        let mut apart = Vec::new();
+
+        let mut unit_finding = FieldFinding::default();
+        let mut separable = Vec::new();
         for field in &fields {
             let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
-            let seen = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();
-            let mut finding = FieldFinding::default();
-            if let Some(source) = self.restricted.repeated_in(schema, unit, attributes) {
-                let role = settled(source.restriction.role, answer);
-                finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
-                finding.repeats = (!finding.restriction.is_none()).then(|| (source.unit, finding.restriction.clone()));
-            }
-            finding.restriction.role = finding.restriction.role.max(settled(seen.unwrap_or_default(), answer));
+            let finding = self.examine_field(unit, attributes, subject, tagged_role);
             if !finding.restriction.tightens(&unit.marking) {
                 continue;
             }
+
             // Comments and container fields such as the title can be split off, because the rest is useful without them.
             let is_comment = attributes.first().is_some_and(|first| {
                 first.path.len() == depth + 1 && schema.roles(unit, first).has(FieldRoles::COMMENT)
             });
             if fields.len() > 1 && (unit.kind == UnitKind::Container || is_comment) {
-                apart.push((field.clone(), finding));
+                separable.push((field.clone(), finding));
             } else {
-                own.restriction = own.restriction.and(&finding.restriction);
-                own.repeats = own.repeats.or(finding.repeats);
+                unit_finding.restriction = unit_finding.restriction.and(&finding.restriction);
+                unit_finding.repeats = unit_finding.repeats.or(finding.repeats);
             }
         }
-        (own, apart)
+
+        (unit_finding, separable)
     }
+
+    /// Returns the restriction that one field needs, for the identifiers in it and for any restricted value that it repeats.
+    fn examine_field(
+        &self,
+        unit: &Unit,
+        attributes: &[Attribute],
+        subject: Option<&Attribute>,
+        tagged_role: Option<IdentifierRole>,
+    ) -> FieldFinding {
+        let detected_role = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();
+
+        let mut finding = FieldFinding::default();
+        if let Some(source) = self.restricted.repeated_in(self.look.schema, unit, attributes) {
+            let role = settled(source.restriction.role, tagged_role);
+            finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
+            if !finding.restriction.is_none() {
+                finding.repeats = Some((source.unit, finding.restriction.clone()));
+            }
+        }
+
+        // The more protective of the two roles wins.
+        let own_role = settled(detected_role.unwrap_or_default(), tagged_role);
+        finding.restriction.role = finding.restriction.role.max(own_role);
+        finding
+    }
+}
+
+/// The path of the unit's element if it is a member of a list. Only those contain other units.
+fn find_list_member_path(unit: &Unit, depth: usize) -> Option<&[PathStep]> {
+    let element = unit.attributes.first()?.path.get(..depth)?;
+
+    // A single field must not restrict its siblings.
+    let is_field = unit.kind == UnitKind::Other && unit.uuid.is_none() && fields(unit).len() == 1;
+    if is_field || matches!(element.last(), None | Some(PathStep::Key(_))) {
+        return None;
+    }
+    Some(element)
 }
 
 fn key_at(attribute: &Attribute, depth: usize) -> Option<&str> {
@@ -114,28 +152,37 @@ fn key_at(attribute: &Attribute, depth: usize) -> Option<&str> {
     }
 }
 
-/// Moves fields, in ascending order, into units of their own.
+/// Moves fields out of `unit` into new units with stricter markings. Each field is a range of the unit's
+/// attributes, and the ranges must ascend.
 fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, FieldFinding)>) -> Vec<MarkedUnit> {
     if fields.is_empty() {
         return Vec::new();
     }
+
     let mut attributes = take(&mut unit.attributes).into_iter();
-    let mut taken = 0;
-    let mut moved = Vec::with_capacity(fields.len());
+    let mut position = 0;
+    let mut new_units = Vec::with_capacity(fields.len());
     for (field, FieldFinding { restriction, repeats }) in fields {
-        unit.attributes.extend(attributes.by_ref().take(field.start - taken));
-        let of_field: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
-        taken = field.end;
-        let key = of_field.first().and_then(|first| key_at(first, depth));
-        let unit = Unit {
+        // The attributes before this field stay where they were.
+        unit.attributes.extend(attributes.by_ref().take(field.start - position));
+        let field_attributes: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
+        position = field.end;
+
+        // The field's key names the new unit's type, if it is short and plain.
+        let type_name = match field_attributes.first().and_then(|first| key_at(first, depth)) {
+            Some(key) if key.len() <= FIELD_BYTES_MAX && key.is_ascii() => key,
+            _ => "text",
+        };
+        let new_unit = Unit {
             kind: UnitKind::Other,
-            type_name: key.filter(|key| key.len() <= FIELD_BYTES_MAX && key.is_ascii()).unwrap_or("text").to_owned(),
+            type_name: type_name.to_owned(),
             uuid: None,
             marking: restriction.applied_to(&unit.marking),
-            attributes: of_field,
+            attributes: field_attributes,
         };
-        moved.push(MarkedUnit { unit, repeats });
+        new_units.push(MarkedUnit { unit: new_unit, repeats });
     }
+
     unit.attributes.extend(attributes);
-    moved
+    new_units
 }

@@ -26,45 +26,69 @@ impl Detectors {
     ) -> Result<RepeatedValueReport, DetectorError> {
         refuse_classified(&object.units)?;
         object.kind = information::kind_of(schema, object, &self.sources);
+
+        // A unit can depend on any other, so first gather what the whole object says about its values.
         let known = KnownRoles::of(schema, &object.units);
         let restricted = RestrictedValues::of(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
-        let answers = RoleTags::of(schema, &object.units);
-        let reader =
-            UnitSplitter::new(RoleDetector { schema, internal: &self.internal, known: &known }, &restricted, &answers);
-        let is_unchanged = |unit: &Unit| !needs_coarser_forms(unit) && reader.leaves_unchanged(unit);
-        let unchanged = object.units.iter().take_while(|unit| is_unchanged(unit)).count();
+        let role_tags = RoleTags::of(schema, &object.units);
+
+        // Rebuilding units is costly, so skip the leading ones that need no change.
+        let detector = RoleDetector { schema, internal: &self.internal, known: &known };
+        let dry_run = UnitSplitter::new(detector, &restricted, &role_tags);
+        let unchanged =
+            object.units.iter().take_while(|unit| !needs_coarser_forms(unit) && dry_run.leaves_unchanged(unit)).count();
         if unchanged == object.units.len() {
             return Ok(RepeatedValueReport::default());
         }
+
+        // `known` borrows the units, which are about to change.
         let known = known.detached();
-        let mut cutter =
-            UnitSplitter::new(RoleDetector { schema, internal: &self.internal, known: &known }, &restricted, &answers);
+        let detector = RoleDetector { schema, internal: &self.internal, known: &known };
+        let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
+        Ok(self.rewrite_units(schema, object, unchanged, splitter))
+    }
+
+    /// Marks and splits all but the first `unchanged` units of `object`, and reports those that repeat a restricted value.
+    fn rewrite_units(
+        &self,
+        schema: &dyn Schema,
+        object: &mut CtiObject,
+        unchanged: usize,
+        mut splitter: UnitSplitter<'_>,
+    ) -> RepeatedValueReport {
         let mut report = RepeatedValueReport::default();
-        let mut positions = Vec::from_iter(0..unchanged as u32);
-        let mut units = take(&mut object.units).into_iter();
-        object.units.extend(units.by_ref().take(unchanged));
-        for unit in units {
-            positions.push(object.units.len() as u32);
-            for MarkedUnit { mut unit, repeats } in cutter.cut(unit) {
+        let mut new_positions = Vec::from_iter(0..unchanged as u32);
+        let mut old_units = take(&mut object.units).into_iter();
+        object.units.extend(old_units.by_ref().take(unchanged));
+
+        for old_unit in old_units {
+            new_positions.push(object.units.len() as u32);
+            for MarkedUnit { mut unit, repeats } in splitter.cut(old_unit) {
                 match repeats {
                     Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
-                        let position = object.units.len() as u32;
-                        let type_name = unit.type_name.clone();
-                        let restriction = restriction.describe();
-                        report.listed.push(RepeatedValue { unit: position, type_name, source, restriction });
+                        report.listed.push(RepeatedValue {
+                            unit: object.units.len() as u32,
+                            type_name: unit.type_name.clone(),
+                            source,
+                            restriction: restriction.describe(),
+                        });
                     }
-                    repeats => report.further += usize::from(repeats.is_some()),
+                    Some(_) => report.further += 1,
+                    None => {}
                 }
+
                 if needs_coarser_forms(&unit) {
                     coarser::add(schema, &mut unit, &object.uuid, self);
                 }
                 object.units.push(unit);
             }
         }
+
+        // Splitting has shifted the units, and `source` still holds an old index.
         for repeat in &mut report.listed {
-            repeat.source = positions.get(repeat.source as usize).copied().unwrap_or_default();
+            repeat.source = new_positions.get(repeat.source as usize).copied().unwrap_or_default();
         }
-        Ok(report)
+        report
     }
 }
 

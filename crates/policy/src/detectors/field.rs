@@ -8,8 +8,10 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 
 /// The attribute that holds the value of an indicator or proposal.
 pub(super) fn identifier<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
-    let holds_one = matches!(schema.unit_role(unit), UnitRole::Indicator | UnitRole::Proposal);
-    holds_one.then(|| schema.value(unit)).flatten()
+    match schema.unit_role(unit) {
+        UnitRole::Indicator | UnitRole::Proposal => schema.value(unit),
+        _ => None,
+    }
 }
 
 pub(super) fn labels<'u>(
@@ -22,9 +24,13 @@ pub(super) fn labels<'u>(
 
 /// The text of a string token.
 pub(super) fn text(attribute: &Attribute) -> Option<Cow<'_, str>> {
-    let inside = attribute.value.strip_prefix('"')?.strip_suffix('"');
-    let plain = inside.filter(|inside| !inside.bytes().any(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f)));
-    plain.map(Cow::Borrowed).or_else(|| serde_json::from_str(&attribute.value).ok().map(Cow::Owned))
+    // Most strings have no escapes, and need no copy.
+    if let Some(inside) = attribute.value.strip_prefix('"')?.strip_suffix('"')
+        && !inside.bytes().any(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f))
+    {
+        return Some(Cow::Borrowed(inside));
+    }
+    serde_json::from_str(&attribute.value).ok().map(Cow::Owned)
 }
 
 /// The text of a string, or the token of a number or boolean: formats mix them freely.
@@ -47,16 +53,16 @@ pub(super) fn name(attribute: &Attribute) -> &str {
 
 /// Groups a unit's attributes by the top-level key of its element.
 pub(super) fn fields(unit: &Unit) -> Vec<Range<usize>> {
-    let element = common_steps(&unit.attributes);
+    let depth = common_steps(&unit.attributes);
     let mut fields: Vec<Range<usize>> = Vec::new();
-    let mut before: &[PathStep] = &[];
-    for (at, attribute) in unit.attributes.iter().enumerate() {
-        let path = attribute.path.get(..=element).unwrap_or_default();
+    let mut previous_path: &[PathStep] = &[];
+    for (index, attribute) in unit.attributes.iter().enumerate() {
+        let path = attribute.path.get(..=depth).unwrap_or_default();
         match fields.last_mut() {
-            Some(field) if path == before => field.end = at + 1,
-            _ => fields.push(at..at + 1),
+            Some(field) if path == previous_path => field.end = index + 1,
+            _ => fields.push(index..index + 1),
         }
-        before = path;
+        previous_path = path;
     }
     fields
 }

@@ -15,29 +15,30 @@ use crate::input::{DetectorFindings, MarkingClass, PersonalData};
 ///
 /// An attacker's identifiers do not count as personal data, so units that differ only in them share a marking class.
 pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> DetectorFindings {
-    let mut found = DetectorFindings {
+    let mut findings = DetectorFindings {
         victim_countries: victims.countries.clone(),
         victim_sectors: victims.sectors.clone(),
         ..DetectorFindings::default()
     };
     if role == IdentifierRole::Attacker {
-        return found;
+        return findings;
     }
-    found.personal_data.extend(class_of_type(schema, unit));
+
+    findings.personal_data.extend(class_of_type(schema, unit));
     for attribute in &unit.attributes {
-        match attribute.coarser_of() {
-            Some((_, form)) if schema.roles(unit, attribute).has(FieldRoles::VALUE) => {
-                found.coarser.insert(form);
+        if let Some((_, form)) = attribute.coarser_of() {
+            // A generalised copy (a network for an address, say) is not searched. Note that the main value has one.
+            if schema.roles(unit, attribute).has(FieldRoles::VALUE) {
+                findings.coarser.insert(form);
             }
-            Some(_) => {}
-            None => {
-                if let Some(text) = text(attribute) {
-                    readings(&text).for_each(|text| add_classes(&text, &mut found.personal_data));
-                }
+        } else if let Some(content) = text(attribute) {
+            for reading in readings(&content) {
+                add_classes(&reading, &mut findings.personal_data);
             }
         }
     }
-    found
+
+    findings
 }
 
 fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
@@ -57,6 +58,7 @@ pub(super) fn class_of_type(schema: &dyn Schema, unit: &Unit) -> Option<Personal
     if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
         return None;
     }
+
     let value_type = schema.value_type(unit)?;
     Some(match (value_type.kind, value_type.second) {
         // Alone, or with a port.

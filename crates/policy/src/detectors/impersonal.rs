@@ -24,6 +24,7 @@ fn is_role(name: &str) -> bool {
         "no", "noc", "noreply", "postmaster", "pr", "press", "privacy", "product", "reply", "report", "response", "sales", "service",
         "services", "soc", "team", "tech", "technical", "us", "webmaster",
     ];
+
     let is_role_word = |word: &str| WORDS.contains(&word) || ENDINGS.iter().any(|ending| word.ends_with(ending));
     let words = || name.split(['.', '-', '_', '+']);
     // Allow one non-role word, as in `acme-security`. Two, as in `jane.doe.security`, may be a person's name.
@@ -53,6 +54,7 @@ fn is_ssh_name(name: &str, domain: &str) -> bool {
         "aes128-", "aes192-", "aes256-", "chacha20-", "curve25519-", "diffie-hellman-", "ecdh-", "ecdsa-", "hmac-", "kex-", "mlkem768",
         "rsa-sha2-", "sntrup761", "ssh-",
     ];
+
     ALGORITHMS.iter().any(|start| name.starts_with(start))
         || (DOMAINS.contains(&domain) && (name.contains('-') || EXTENSIONS.contains(&name)))
 }
@@ -62,6 +64,7 @@ pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
     const FREE: [&str; 8] = ["800", "1800", "1833", "1844", "1855", "1866", "1877", "1888"];
     const DESKS: [&str; 6] = ["customer service", "help desk", "helpdesk", "hotline", "service desk", "support"];
     const CONTEXT_BYTES: usize = 48;
+
     let digits: String = phone.chars().filter(char::is_ascii_digit).collect();
     let context = tail(before, CONTEXT_BYTES).to_ascii_lowercase();
     FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
@@ -72,6 +75,7 @@ pub(super) fn is_authors_mailbox(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 200;
     let context = tail(before, CONTEXT_BYTES).to_ascii_lowercase();
     let line = context.rsplit('\n').next().unwrap_or_default();
+
     let open_field = line.rsplit_once('=').filter(|(_, value)| value.matches('"').count() == 1);
     match open_field.and_then(|(key, _)| key.split_whitespace().next_back()) {
         Some("author" | "authors" | "contact" | "copyright" | "maintainer") => true,
@@ -86,6 +90,7 @@ pub(super) fn is_authors_mailbox(before: &str) -> bool {
 pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
     let is_open = marking.tlp <= Tlp::Green || marking.tlp_is_default;
     let is_catalogue = is_open && marking.licences.iter().any(|terms| terms.contains("The MITRE Corporation"));
+
     let is_prose = || {
         let (unit, roles) = field();
         let is_credit = roles.has(FieldRoles::ATTRIBUTION) && roles.has(FieldRoles::DESCRIPTION);
@@ -93,6 +98,7 @@ pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole,
             && !roles.has(FieldRoles::TITLE)
             && !matches!(unit, UnitRole::Indicator | UnitRole::Proposal | UnitRole::Quotation)
     };
+
     is_catalogue || (marking.tlp == Tlp::Clear && is_prose())
 }
 

@@ -32,7 +32,7 @@ impl NationalSources {
     /// Whether objects from this source count as telemetry, victim notifications or ordinary intelligence.
     pub fn kind_of(&self, source: Option<&str>) -> ObjectKind {
         let is_in = |list: &BTreeSet<String>| {
-            source.is_some_and(|source| list.iter().any(|it| it.eq_ignore_ascii_case(source)))
+            source.is_some_and(|source| list.iter().any(|listed| listed.eq_ignore_ascii_case(source)))
         };
         match (is_in(&self.notifications), is_in(&self.telemetry)) {
             (true, _) => ObjectKind::VictimNotification,
@@ -49,10 +49,16 @@ pub(super) fn kind_of(schema: &dyn Schema, object: &CtiObject, sources: &Nationa
 
 /// The kind that an object's tags state. A receiving hub has no other way to know the kind.
 pub fn stated_kind_in(schema: &dyn Schema, units: &Units) -> ObjectKind {
-    let stated = |tag: &str| {
-        let tag = tag.to_lowercase().replace(|c: char| c == '"' || c.is_whitespace(), "");
-        TAGS.into_iter().find(|(known, _)| *known == tag).map(|(_, kind)| kind)
-    };
-    let tags = units.of_kind(UnitKind::Tag);
-    tags.filter_map(|tag| labels(schema, &tag).filter_map(|(_, text)| stated(&text)).max()).max().unwrap_or_default()
+    let mut kind = None;
+    for tag in units.of_kind(UnitKind::Tag) {
+        for (_, text) in labels(schema, &tag) {
+            kind = kind.max(parse_kind_tag(&text));
+        }
+    }
+    kind.unwrap_or_default()
+}
+
+fn parse_kind_tag(tag: &str) -> Option<ObjectKind> {
+    let normalised = tag.to_lowercase().replace(|c: char| c == '"' || c.is_whitespace(), "");
+    TAGS.into_iter().find(|(known, _)| *known == normalised).map(|(_, kind)| kind)
 }

@@ -20,19 +20,9 @@ pub struct InternalAssets {
 impl InternalAssets {
     /// Parses networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
     pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalAssetError> {
-        let network = |text: &String| {
-            let single = || IpAddr::from_str(text).map(IpNet::from).ok();
-            text.parse().ok().or_else(single).ok_or_else(|| InternalAssetError::Network(text.clone()))
-        };
-        let domain = |text: &String| {
-            let name = dns_form(text.trim_matches('.'));
-            let is_name =
-                name.contains('.') && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'.'));
-            is_name.then_some(name).ok_or_else(|| InternalAssetError::Domain(text.clone()))
-        };
         Ok(Self {
-            networks: networks.iter().map(network).collect::<Result<_, _>>()?,
-            domains: domains.iter().map(domain).collect::<Result<_, _>>()?,
+            networks: networks.iter().map(|text| parse_network(text)).collect::<Result<_, _>>()?,
+            domains: domains.iter().map(|text| parse_domain(text)).collect::<Result<_, _>>()?,
         })
     }
 
@@ -49,6 +39,20 @@ impl InternalAssets {
         let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
         std::iter::once(name).chain(parents).any(|domain| self.domains.contains(domain))
     }
+}
+
+/// Parses a network in CIDR notation, or a single address.
+fn parse_network(text: &str) -> Result<IpNet, InternalAssetError> {
+    if let Ok(network) = text.parse() {
+        return Ok(network);
+    }
+    IpAddr::from_str(text).map(IpNet::from).map_err(|_| InternalAssetError::Network(text.to_owned()))
+}
+
+fn parse_domain(text: &str) -> Result<String, InternalAssetError> {
+    let name = dns_form(text.trim_matches('.'));
+    let is_name = name.contains('.') && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'.'));
+    if is_name { Ok(name) } else { Err(InternalAssetError::Domain(text.to_owned())) }
 }
 
 /// Whether an address may be a machine inside somebody's network: private (RFC 1918) or unique local (RFC 4193).
@@ -142,6 +146,6 @@ mod tests {
             own(&[], &["min istry.example"]).unwrap_err(),
             InternalAssetError::Domain("min istry.example".into())
         );
-        assert!(own(&[], &["local"]).is_err());
+        assert_eq!(own(&[], &["local"]).unwrap_err(), InternalAssetError::Domain("local".into()));
     }
 }

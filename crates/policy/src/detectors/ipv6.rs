@@ -15,20 +15,34 @@ pub(super) fn addresses(text: &str) -> impl Iterator<Item = Ipv6Addr> {
 /// Finds the leftmost-longest, non-overlapping addresses in a word.
 fn in_word(word: &str) -> Vec<Ipv6Addr> {
     let ends: Vec<usize> = word.match_indices(':').map(|(colon, _)| colon).chain([word.len()]).collect();
+
     let mut found = Vec::new();
     let mut group = 0;
     while group < ends.len() {
-        let start = group.checked_sub(1).and_then(|before| ends.get(before)).map_or(0, |colon| colon + 1);
-        // A leading or trailing `::` adds an empty group, so try one group more than a full address has.
-        let last = (group + GROUPS).min(ends.len() - 1);
-        let address = (group + GROUPS_MIN - 1..=last).rev().find_map(|last| {
-            let address: Ipv6Addr = word.get(start..*ends.get(last)?)?.parse().ok()?;
-            is_assignable(&address).then_some((address, last))
-        });
-        group = address.map_or(group, |(_, last)| last) + 1;
-        found.extend(address.map(|(address, _)| address));
+        if let Some((address, last_group)) = parse_longest_address(word, &ends, group) {
+            found.push(address);
+            group = last_group;
+        }
+        group += 1;
     }
     found
+}
+
+/// The longest address that begins at `first_group`, and its last group. `ends` holds the end of each group in `word`.
+fn parse_longest_address(word: &str, ends: &[usize], first_group: usize) -> Option<(Ipv6Addr, usize)> {
+    let start = if first_group == 0 { 0 } else { ends.get(first_group - 1)? + 1 };
+
+    // A leading or trailing `::` adds an empty group, so try one group more than a full address has.
+    for last_group in (first_group + GROUPS_MIN - 1..=first_group + GROUPS).rev() {
+        if let Some(end) = ends.get(last_group)
+            && let Some(candidate) = word.get(start..*end)
+            && let Ok(address) = candidate.parse()
+            && is_assignable(&address)
+        {
+            return Some((address, last_group));
+        }
+    }
+    None
 }
 
 /// Accepts global unicast, unique local and link-local. Anything else is likely a label (`add:fd00::1`), time or fingerprint.

@@ -40,11 +40,12 @@ impl<'a> KnownRoles<'a> {
     /// have been hijacked from a victim.
     pub(super) fn role_of(&self, identifier: &str) -> Option<IdentifierRole> {
         let identifier = identifier.to_lowercase();
-        let of_domain = || {
-            let (_, domain) = identifier.rsplit_once('@')?;
-            self.roles().get(domain).filter(|role| **role > IdentifierRole::Attacker)
-        };
-        self.roles().get(&identifier).or_else(of_domain).copied()
+        if let Some(role) = self.roles().get(&identifier) {
+            return Some(*role);
+        }
+
+        let (_, domain) = identifier.rsplit_once('@')?;
+        self.roles().get(domain).copied().filter(|role| *role > IdentifierRole::Attacker)
     }
 }
 

@@ -17,80 +17,126 @@ pub(super) struct RoleDetector<'a> {
     pub(super) known: &'a KnownRoles<'a>,
 }
 
+/// What is known about the field in which identifiers are searched.
+struct FieldContext<'a> {
+    unit: &'a Unit,
+    attribute: &'a Attribute,
+    /// The field is the unit's main value, whose role follows from the unit's type.
+    is_judged_by_type: bool,
+    /// The field is a version number, which can look like an IPv4 address.
+    is_version: bool,
+    /// The field was written for the public.
+    is_published: bool,
+}
+
 impl RoleDetector<'_> {
     /// The most protected role among the identifiers in an attribute. `subject` is the unit's main value.
+    ///
+    /// `Attacker` is the least protected role, so it also stands for "nothing to protect".
     pub(super) fn at(&self, unit: &Unit, attribute: &Attribute, subject: Option<&Attribute>) -> IdentifierRole {
-        let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN && !is_only_words(text)) else {
+        let Some(text) = text(attribute) else { return IdentifierRole::Attacker };
+        if text.len() < TEXT_BYTES_MIN || is_only_words(&text) {
             return IdentifierRole::Attacker;
-        };
-        let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
-        let is_version =
-            is_subject && is_dotted_number(&text) && self.schema.value_type(unit).is_some_and(|it| it.is_version);
-        // The unit's type determines the role of its main value, but not of its other fields.
-        let judged_by_type = is_subject && class_of_type(self.schema, unit).is_some();
+        }
+
         // Skip public knowledge bases, and the publisher's identity, which the attribution rules handle.
+        // Searching a short text is cheaper than this lookup, so there it is made only after a match.
         let is_public = || self.schema.roles(unit, attribute).has(FieldRoles::PUBLIC);
         if text.len() > SHORT_TEXT_BYTES && is_public() {
             return IdentifierRole::Attacker;
         }
-        let is_published =
-            is_published(&unit.marking, || (self.schema.unit_role(unit), self.schema.roles(unit, attribute)));
-        // The source text of a detection rule, which names its author.
-        let has_credits = || {
-            let roles = self.schema.roles(unit, attribute);
-            roles.has(FieldRoles::BODY) && roles.has(FieldRoles::ATTRIBUTION) && !roles.has(FieldRoles::PROSE)
+
+        let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
+        let field = FieldContext {
+            unit,
+            attribute,
+            is_version: is_subject && is_dotted_number(&text) && self.has_version_type(unit),
+            is_judged_by_type: is_subject && class_of_type(self.schema, unit).is_some(),
+            is_published: is_published(&unit.marking, || {
+                (self.schema.unit_role(unit), self.schema.roles(unit, attribute))
+            }),
         };
-        let role_in = |text: &str| self.in_text(text, judged_by_type, is_version, is_published, &has_credits);
-        let seen = readings(&text).map(|text| role_in(&text)).max();
-        seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
+
+        match readings(&text).map(|reading| self.detect_role_in_text(&reading, &field)).max() {
+            Some(role) if role > IdentifierRole::Attacker && !is_public() => role,
+            _ => IdentifierRole::Attacker,
+        }
     }
 
-    /// Only the configuration or the document can establish a victim. Heuristic matches yield [`IdentifierRole::Unknown`], which a
-    /// reviewer can resolve. In published text, heuristics apply only to payment data.
-    fn in_text(
-        &self,
-        text: &str,
-        judged_by_type: bool,
-        is_version: bool,
-        is_published: bool,
-        has_credits: &dyn Fn() -> bool,
-    ) -> IdentifierRole {
-        let guess = if is_published { IdentifierRole::Attacker } else { IdentifierRole::Unknown };
-        let before = |part: &str| text.get(..part.as_ptr().addr() - text.as_ptr().addr()).unwrap_or_default();
+    /// The most protected role among the identifiers in one decoded form of a field's text.
+    fn detect_role_in_text(&self, text: &str, field: &FieldContext<'_>) -> IdentifierRole {
         // Checked first: an internal name identifies a victim even when an attacker used it.
         if self.internal.is_named_in(text) {
             return IdentifierRole::Victim;
         }
+
         let mut role = IdentifierRole::Attacker;
-        any_identifier(text, &mut |found| {
-            role = role.max(match found {
-                IdentifierMatch::Address(address, follows_version)
-                    if is_private(address) && (is_version || follows_version || is_range_bound(address)) =>
-                {
-                    IdentifierRole::Attacker
-                }
-                IdentifierMatch::Address(address, _) if self.internal.holds(address) => IdentifierRole::Victim,
-                IdentifierMatch::Address(address, _) if is_private(address) => guess,
-                IdentifierMatch::Address(..) => IdentifierRole::Attacker,
-                _ if judged_by_type => IdentifierRole::Attacker,
-                IdentifierMatch::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => IdentifierRole::Attacker,
-                IdentifierMatch::Mailbox(mailbox) if has_credits() && is_authors_mailbox(before(mailbox)) => {
-                    self.known.role_of(mailbox).unwrap_or(IdentifierRole::Attacker)
-                }
-                IdentifierMatch::Phone(phone) if is_desk_phone(phone, before(phone)) => {
-                    self.known.role_of(phone).unwrap_or(IdentifierRole::Attacker)
-                }
-                IdentifierMatch::Mailbox(text) | IdentifierMatch::Phone(text) => {
-                    self.known.role_of(text).unwrap_or(guess)
-                }
-                IdentifierMatch::BankAccount(text) | IdentifierMatch::PaymentCard(text) => {
-                    self.known.role_of(text).unwrap_or(IdentifierRole::Unknown)
-                }
-            });
+        any_identifier(text, &mut |identifier| {
+            role = role.max(self.classify_identifier(identifier, text, field));
+            // No role is more protected, so the search can stop.
             role == IdentifierRole::Victim
         });
         role
     }
+
+    /// Decides whom an identifier found in `text` belongs to. `Attacker` means that it needs no protection.
+    ///
+    /// Only the configuration or the document can establish a victim. Heuristic matches yield [`IdentifierRole::Unknown`], which a
+    /// reviewer can resolve. In published text, heuristics apply only to payment data.
+    fn classify_identifier(
+        &self,
+        identifier: IdentifierMatch<'_>,
+        text: &str,
+        field: &FieldContext<'_>,
+    ) -> IdentifierRole {
+        use IdentifierRole::{Attacker, Unknown, Victim};
+
+        let guess = if field.is_published { Attacker } else { Unknown };
+        match identifier {
+            IdentifierMatch::Address(address, follows_version) => {
+                // `10.1.2.3` may be a version number, and `10.0.0.0` names no machine.
+                if is_private(address) && (field.is_version || follows_version || is_range_bound(address)) {
+                    Attacker
+                } else if self.internal.holds(address) {
+                    Victim
+                } else if is_private(address) {
+                    guess
+                } else {
+                    Attacker
+                }
+            }
+            _ if field.is_judged_by_type => Attacker,
+            IdentifierMatch::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => Attacker,
+
+            // For the rest, a role that the document states wins over the heuristics.
+            IdentifierMatch::Mailbox(mailbox) => {
+                let is_author = self.has_credits(field) && is_authors_mailbox(text_before(text, mailbox));
+                self.known.role_of(mailbox).unwrap_or(if is_author { Attacker } else { guess })
+            }
+            IdentifierMatch::Phone(phone) => {
+                let is_help_desk = is_desk_phone(phone, text_before(text, phone));
+                self.known.role_of(phone).unwrap_or(if is_help_desk { Attacker } else { guess })
+            }
+            IdentifierMatch::BankAccount(number) | IdentifierMatch::PaymentCard(number) => {
+                self.known.role_of(number).unwrap_or(Unknown)
+            }
+        }
+    }
+
+    fn has_version_type(&self, unit: &Unit) -> bool {
+        self.schema.value_type(unit).is_some_and(|value_type| value_type.is_version)
+    }
+
+    /// Whether the field is the source text of a detection rule, which names its author.
+    fn has_credits(&self, field: &FieldContext<'_>) -> bool {
+        let roles = self.schema.roles(field.unit, field.attribute);
+        roles.has(FieldRoles::BODY) && roles.has(FieldRoles::ATTRIBUTION) && !roles.has(FieldRoles::PROSE)
+    }
+}
+
+/// The text that precedes `part`, which must be a slice of `text`.
+fn text_before<'t>(text: &'t str, part: &str) -> &'t str {
+    text.get(..part.as_ptr().addr() - text.as_ptr().addr()).unwrap_or_default()
 }
 
 /// Whether a text has only letters and word separators. It then needs no search: every identifier has a digit or punctuation.

@@ -7,19 +7,25 @@ const NAME_CHARS_MAX: usize = 64;
 const DOMAIN_CHARS_MAX: usize = 253;
 
 pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
-    text.match_indices('@').filter_map(move |(at, _)| {
-        let name = end_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
-        // A leading apostrophe is a quotation mark, as in a STIX pattern.
-        let name = name.trim_start_matches('\'');
-        let domain =
-            start_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
-        let domain = domain_in(domain).filter(|domain| !is_file_name(domain))?;
-        let start = at - name.len();
-        let before = text.get(..start)?;
-        // `https://host/@name@home` is a link to a Fediverse account.
-        let is_mailbox = !name.is_empty() && !is_login(before) && !before.ends_with("/@");
-        is_mailbox.then(|| text.get(start..=at + domain.len())).flatten()
-    })
+    text.match_indices('@').filter_map(move |(at, _)| parse_mailbox_at(text, at))
+}
+
+/// The email address around the `@` at byte `at`, if it is one.
+fn parse_mailbox_at(text: &str, at: usize) -> Option<&str> {
+    let name = end_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
+    // A leading apostrophe is a quotation mark, as in a STIX pattern.
+    let name = name.trim_start_matches('\'');
+
+    let domain = start_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
+    let domain = domain_in(domain).filter(|domain| !is_file_name(domain))?;
+
+    let start = at - name.len();
+    let before = text.get(..start)?;
+    // `https://host/@name@home` is a link to a Fediverse account.
+    if name.is_empty() || is_login(before) || before.ends_with("/@") {
+        return None;
+    }
+    text.get(start..=at + domain.len())
 }
 
 /// The longest prefix that ends in a top-level domain. Versions such as `left-pad@1.3.0` have none.

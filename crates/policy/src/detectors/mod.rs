@@ -102,6 +102,7 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
             let place = format!("a label of a unit of type `{}`", unit.type_name);
             return Err(DetectorError::classified(ClassificationAuthority::of_scheme(scheme), &place));
         }
+
         for attribute in unit.attributes.iter().filter(|attribute| classified::may_have_mark(&attribute.value)) {
             if let Some(authority) = field::text(attribute).and_then(|text| classified::mark_in(&text)) {
                 let place = format!("`{}` of a unit of type `{}`", name(attribute), unit.type_name);

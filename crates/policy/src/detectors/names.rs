@@ -41,11 +41,12 @@ pub(super) fn dns_form(name: &str) -> String {
 
 /// The distinct spellings of an identifier, with its domain as given, in Punycode and in Unicode.
 pub(super) fn spellings(identifier: &str) -> Vec<String> {
-    let has_other = !identifier.is_ascii() || identifier.contains("xn--");
+    let is_international = !identifier.is_ascii() || identifier.contains("xn--");
     let (mailbox, domain) = identifier.split_at(identifier.rfind('@').map_or(0, |at| at + 1));
-    if !has_other || !domain.contains('.') || domain.contains(is_no_part_of_name) {
+    if !is_international || !domain.contains('.') || domain.contains(is_no_part_of_name) {
         return vec![identifier.to_owned()];
     }
+
     let forms = [Cow::Borrowed(domain), dns_form(domain).into(), idna::domain_to_unicode(domain).0.into()];
     let mut spellings = forms.map(|form| format!("{mailbox}{form}")).to_vec();
     spellings.sort();

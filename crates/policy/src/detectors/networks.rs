@@ -27,14 +27,18 @@ pub struct NetworkTable {
 impl NetworkTable {
     /// Parses lines of `network,AS number,country` (`192.0.2.0/24,AS64500,AT`), skipping empty lines and `#` comments.
     pub fn parse(text: &str) -> Result<Self, NetworkTableError> {
-        let lines =
-            (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-        let parsed = lines.map(|(number, line)| read(line).ok_or(NetworkTableError { line: number }));
-        let mut networks: Vec<(IpNet, NetworkHolder)> = parsed.collect::<Result<_, _>>()?;
+        let mut networks = Vec::new();
+        for (index, line) in text.lines().map(str::trim).enumerate() {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            networks.push(read(line).ok_or(NetworkTableError { line: index + 1 })?);
+        }
+
         networks.sort_by_key(|(network, _)| (network.network(), network.prefix_len()));
         networks.dedup_by_key(|(network, _)| *network);
-        let around = containers(&networks);
-        Ok(Self { networks, around })
+        let parents = containers(&networks);
+        Ok(Self { networks, around: parents })
     }
 
     /// The number of networks.
@@ -49,29 +53,30 @@ impl NetworkTable {
 
     /// The holder of the smallest network that contains an address.
     pub fn holder(&self, address: IpAddr) -> Option<NetworkHolder> {
-        let mut at = self.networks.partition_point(|(network, _)| network.network() <= address).checked_sub(1);
-        while let Some((network, holder)) = at.and_then(|at| self.networks.get(at)) {
+        // Start at the last network that begins at or before the address, and walk up through its parents.
+        let mut index = self.networks.partition_point(|(network, _)| network.network() <= address).checked_sub(1)?;
+        loop {
+            let (network, holder) = self.networks.get(index)?;
             if network.contains(&address) {
                 return Some(*holder);
             }
-            at = at.and_then(|at| self.around.get(at).copied().flatten());
+            index = self.around.get(index).copied().flatten()?;
         }
-        None
     }
 }
 
 /// Finds each network's parent. Networks are nested or disjoint, so the enclosing ones form a stack.
 fn containers(networks: &[(IpNet, NetworkHolder)]) -> Vec<Option<usize>> {
-    let mut open: Vec<usize> = Vec::new();
-    let mut around = Vec::with_capacity(networks.len());
-    for (at, (network, _)) in networks.iter().enumerate() {
-        while open.last().and_then(|last| networks.get(*last)).is_some_and(|(outer, _)| !outer.contains(network)) {
-            open.pop();
+    let mut enclosing: Vec<usize> = Vec::new();
+    let mut parents = Vec::with_capacity(networks.len());
+    for (index, (network, _)) in networks.iter().enumerate() {
+        while enclosing.last().and_then(|last| networks.get(*last)).is_some_and(|(outer, _)| !outer.contains(network)) {
+            enclosing.pop();
         }
-        around.push(open.last().copied());
-        open.push(at);
+        parents.push(enclosing.last().copied());
+        enclosing.push(index);
     }
-    around
+    parents
 }
 
 fn read(line: &str) -> Option<(IpNet, NetworkHolder)> {
@@ -79,9 +84,13 @@ fn read(line: &str) -> Option<(IpNet, NetworkHolder)> {
     let network = parts.next()?;
     let number = parts.next()?;
     let country = parts.next()?;
+    if parts.next().is_some() {
+        return None;
+    }
+
     let number = number.strip_prefix("AS").unwrap_or(number);
     let holder = NetworkHolder { autonomous_system: number.parse().ok()?, country: Country::parse(country).ok()? };
-    parts.next().is_none().then_some((network.parse::<IpNet>().ok()?.trunc(), holder))
+    Some((network.parse::<IpNet>().ok()?.trunc(), holder))
 }
 
 /// A malformed line in the network table.

@@ -5,6 +5,7 @@
 //! collision can only hold back too much. The hashes are the same in every run, since a version must always get the same markings.
 
 use std::collections::{HashMap, VecDeque};
+use std::iter::Peekable;
 use std::net::Ipv6Addr;
 
 /// Maximum number of words compared per phrase, and so of lookups per word of text.
@@ -32,16 +33,18 @@ impl Phrase {
             let mapped = address.to_ipv4_mapped().and_then(|v4| Self::of(&v4.to_string()));
             return Some(mapped.unwrap_or(Self::of_ipv6(address)));
         }
-        let mut all: Vec<HashedWord> = words(text.chars()).take(WORDS_MAX + 1).collect();
-        let is_cut = all.len() > WORDS_MAX;
-        all.truncate(WORDS_MAX);
+
+        let mut hashed_words: Vec<HashedWord> = words(text.chars()).take(WORDS_MAX + 1).collect();
+        let is_truncated = hashed_words.len() > WORDS_MAX;
+        hashed_words.truncate(WORDS_MAX);
+
         Some(Self {
-            key: all.iter().rev().fold(FNV_OFFSET, |key, word| mix(key, word.hash)),
-            last_word: all.last()?.hash,
-            words: all.len(),
-            chars: all.iter().map(|word| word.chars).sum(),
-            has_letters: all.iter().any(|word| word.has_letters),
-            is_cut,
+            key: hashed_words.iter().rev().fold(FNV_OFFSET, |key, word| mix(key, word.hash)),
+            last_word: hashed_words.last()?.hash,
+            words: hashed_words.len(),
+            chars: hashed_words.iter().map(|word| word.chars).sum(),
+            has_letters: hashed_words.iter().any(|word| word.has_letters),
+            is_cut: is_truncated,
         })
     }
 
@@ -71,10 +74,14 @@ impl PhraseIndex {
             recent.truncate(WORDS_MAX - 1);
             recent.push_front(word);
             let Some(mut lengths) = self.lengths.get(&word.hash).copied() else { continue };
+
+            // Extend the run backwards, word by word. The lowest bit says whether a phrase of this length ends
+            // here.
             let mut key = FNV_OFFSET;
             let mut chars = 0;
             for word in &recent {
-                (key, chars) = (mix(key, word.hash), chars + word.chars);
+                key = mix(key, word.hash);
+                chars += word.chars;
                 if lengths & 1 == 1 && chars >= chars_min {
                     candidate(key);
                 }
@@ -120,35 +127,45 @@ const SPELLED_OUT: [u64; 2] =
 /// The words of a text, in lower case and without accents.
 fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = HashedWord> {
     let mut text = text.filter(|c| !is_invisible(*c)).peekable();
-    std::iter::from_fn(move || {
-        loop {
-            let mut before = None;
-            while let Some(separator) = text.next_if(|c| !c.is_alphanumeric()) {
-                before = Some(separator);
-            }
-            let first = text.next()?;
-            if is_ideograph(first) {
-                // These scripts have no spaces between words. Count each character as a word of two letters.
-                return Some(HashedWord { chars: 2, ..HashedWord::EMPTY.with(first) });
-            }
-            let mut word = with_folded(HashedWord::EMPTY, first);
-            while let Some(c) = text.next_if(|c| c.is_alphanumeric() && !is_ideograph(*c)) {
-                word = with_folded(word, c);
-            }
-            // `.at` is also a top-level domain.
-            let stands_apart = matches!(before, Some(' ' | '[' | '(' | '{' | '<'))
-                && matches!(text.peek(), Some(' ' | ']' | ')' | '}' | '>'));
-            if !(stands_apart && SPELLED_OUT.contains(&word.hash)) {
-                return Some(word);
-            }
-        }
-    })
+    std::iter::from_fn(move || hash_next_word(&mut text))
 }
 
+/// Consumes and hashes the next word, skipping separators, also spelled-out ones such as `(at)` and `dot`.
+fn hash_next_word(text: &mut Peekable<impl Iterator<Item = char>>) -> Option<HashedWord> {
+    loop {
+        let mut last_separator = None;
+        while let Some(separator) = text.next_if(|c| !c.is_alphanumeric()) {
+            last_separator = Some(separator);
+        }
+
+        let first = text.next()?;
+        if is_ideograph(first) {
+            // These scripts have no spaces between words. Count each character as a word of two letters.
+            return Some(HashedWord { chars: 2, ..HashedWord::EMPTY.with(first) });
+        }
+
+        let mut word = with_folded(HashedWord::EMPTY, first);
+        while let Some(c) = text.next_if(|c| c.is_alphanumeric() && !is_ideograph(*c)) {
+            word = with_folded(word, c);
+        }
+
+        // `at` is a separator only between spaces or brackets, because `.at` is also a top-level domain.
+        let is_isolated = matches!(last_separator, Some(' ' | '[' | '(' | '{' | '<'))
+            && matches!(text.peek(), Some(' ' | ']' | ')' | '}' | '>'));
+        let is_separator = is_isolated && SPELLED_OUT.contains(&word.hash);
+        if !is_separator {
+            return Some(word);
+        }
+    }
+}
+
+/// Appends `c` to a word's hash in lower case and without its accent, so that `Müller` matches `muller`.
 fn with_folded(word: HashedWord, c: char) -> HashedWord {
     if c.is_ascii() {
         return word.with(c.to_ascii_lowercase());
     }
+
+    // Lower-casing can yield several characters, among them combining accents.
     c.to_lowercase().filter(|c| !is_invisible(*c)).fold(word, |word, c| match c {
         'à'..='å' | 'ā' | 'ă' | 'ą' => word.with('a'),
         'ç' | 'ć' | 'č' => word.with('c'),

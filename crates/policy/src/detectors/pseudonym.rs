@@ -23,12 +23,12 @@ impl PseudonymKey {
 
     /// The case-insensitive pseudonym of an identifier in an object. For MISP's `address|port`, only the address is used.
     pub(super) fn of(&self, object: &ObjectUuid, identifier: &str) -> String {
-        let named = identifier.split('|').next().unwrap_or_default().trim().to_lowercase();
+        let normalised = identifier.split('|').next().unwrap_or_default().trim().to_lowercase();
         let mut mac = Hmac::<Sha256>::new_from_slice(&*self.0).expect("HMAC takes keys of any length");
-        mac.update(&domain::PSEUDONYM.message(&[&object.0, named.as_bytes()]));
-        let shown: String =
+        mac.update(&domain::PSEUDONYM.message(&[&object.0, normalised.as_bytes()]));
+        let hex: String =
             mac.finalize().into_bytes().iter().take(SHOWN_BYTES).map(|byte| format!("{byte:02x}")).collect();
-        format!("pseudonym-{shown}")
+        format!("pseudonym-{hex}")
     }
 }
 

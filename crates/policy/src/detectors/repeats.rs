@@ -61,15 +61,9 @@ impl RestrictedValues {
     /// Collects the values of all units that are more restricted than the object itself.
     pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &KnownRoles<'_>) -> Result<Self, TooManyValues> {
         let mut restricted = Self::default();
-        if let Some(container) = object.units.first()
-            && object.units.markings().any(|marking| marking.strip_attribution)
-        {
-            let source = RestrictionSource { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
-            each_creator_name(schema, &container, &mut |_, _, phrase| {
-                restricted.endings.add(&phrase);
-                restricted.creator.insert(phrase.key, source.clone());
-            });
-        }
+        restricted.add_creator_names(schema, object);
+
+        // Many units share a marking, so compute each marking's restriction once.
         let mut restrictions: BTreeMap<&Marking, Rc<Restriction>> = BTreeMap::new();
         for marking in object.units.markings() {
             let restriction = || Rc::new(Restriction::beyond(marking, &object.marking).unwrap_or_default());
@@ -78,23 +72,45 @@ impl RestrictedValues {
         if restrictions.values().all(|restriction| restriction.is_none()) {
             return Ok(restricted);
         }
-        for (number, unit) in (0..).zip(object.units.iter()) {
-            if let Some(restriction) = restrictions.get(&unit.marking).filter(|restriction| !restriction.is_none()) {
-                let source = RestrictionSource { restriction: restriction.clone(), unit: number };
+
+        for (position, unit) in (0..).zip(object.units.iter()) {
+            if let Some(restriction) = restrictions.get(&unit.marking)
+                && !restriction.is_none()
+            {
+                let source = RestrictionSource { restriction: restriction.clone(), unit: position };
                 restricted.add_unit(schema, &unit, &source, known)?;
             }
         }
+
+        // Second pass: if prose mentions a value that is also an indicator, the indicator's own label decides.
         if !restricted.mentions.is_empty() {
-            for (number, unit) in (0..).zip(object.units.iter()) {
+            for (position, unit) in (0..).zip(object.units.iter()) {
                 if let Some(restriction) = restrictions.get(&unit.marking) {
-                    let listing = RestrictionSource { restriction: restriction.clone(), unit: number };
+                    let listing = RestrictionSource { restriction: restriction.clone(), unit: position };
                     restricted.relabel_mentions(schema, &unit, &listing);
                 }
             }
         }
+
         Ok(restricted)
     }
 
+    /// Restricts the creator's names to the own organisation, if any unit must be released without attribution.
+    fn add_creator_names(&mut self, schema: &dyn Schema, object: &CtiObject) {
+        let Some(container) = object.units.first() else { return };
+        if !object.units.markings().any(|marking| marking.strip_attribution) {
+            return;
+        }
+
+        let source = RestrictionSource { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
+        each_creator_name(schema, &container, &mut |_, _, phrase| {
+            self.endings.add(&phrase);
+            self.creator.insert(phrase.key, source.clone());
+        });
+    }
+
+    /// Indexes the values of a restricted unit, so that copies in other units can be found. Fails if the index is
+    /// full.
     fn add_unit(
         &mut self,
         schema: &dyn Schema,
@@ -102,47 +118,61 @@ impl RestrictedValues {
         source: &RestrictionSource,
         known: &KnownRoles<'_>,
     ) -> Result<(), TooManyValues> {
+        let is_labelled = source.restriction.limits.is_some();
+        let is_held_only_for_role = !is_labelled && source.restriction.role == IdentifierRole::Unknown;
+
         let mut is_full = false;
-        each_value(schema, unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
+        each_value(schema, unit, is_labelled, &mut |occurrence, value, phrase| {
             is_full |= self.subjects.len() + self.mentions.len() >= VALUES_MAX;
-            // Another attribute states that the value is an attacker's.
-            let is_answered = source.restriction.role == IdentifierRole::Unknown
-                && source.restriction.limits.is_none()
-                && known.role_of(value) == Some(IdentifierRole::Attacker);
-            if !is_full && !is_answered {
-                self.endings.add(&phrase);
-                let sources = if holding == ValueOccurrence::Subject { &mut self.subjects } else { &mut self.mentions };
-                sources.entry(phrase.key).and_modify(|known| known.add(source)).or_insert_with(|| source.clone());
+            // A value of unknown role needs no protection if another attribute states that it is an attacker's.
+            let is_attackers = is_held_only_for_role && known.role_of(value) == Some(IdentifierRole::Attacker);
+            if is_full || is_attackers {
+                return;
             }
+
+            self.endings.add(&phrase);
+            let sources = match occurrence {
+                ValueOccurrence::Subject => &mut self.subjects,
+                ValueOccurrence::Mention => &mut self.mentions,
+            };
+            sources.entry(phrase.key).and_modify(|existing| existing.add(source)).or_insert_with(|| source.clone());
         });
+
         if is_full { Err(TooManyValues) } else { Ok(()) }
     }
 
     /// Lets an indicator's own label override that of prose which mentions it: an AMBER report must not restrict a GREEN indicator.
-    fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, listing: &RestrictionSource) {
-        let Some(value) = identifier(schema, unit).filter(|value| is_listed(schema, unit, value)).and_then(scalar_text)
-        else {
+    fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, indicator: &RestrictionSource) {
+        let Some(attribute) = identifier(schema, unit) else { return };
+        if !is_listed(schema, unit, attribute) {
             return;
-        };
-        let mut listing = listing.clone();
-        let mut keys = Vec::new();
+        }
+        let Some(value) = scalar_text(attribute) else { return };
+
+        let mut indicator = indicator.clone();
+        let mut mentioned_keys = Vec::new();
         each_candidate(&self.endings, &value, 0, &mut |key| {
             // The indicator's value may contain a restricted value, such as a URL with a restricted host.
             if let Some(subject) = self.subjects.get(&key) {
-                listing.add(subject);
+                indicator.add(subject);
             }
-            keys.extend(self.mentions.contains_key(&key).then_some(key));
+            if self.mentions.contains_key(&key) {
+                mentioned_keys.push(key);
+            }
         });
-        for key in keys {
+
+        // Replace only the mentions that are stricter than the indicator in some respect.
+        for key in mentioned_keys {
             if let Some(mention) = self.mentions.get_mut(&key)
-                && mention.restriction.and(&listing.restriction) != *listing.restriction
+                && mention.restriction.and(&indicator.restriction) != *indicator.restriction
             {
-                *mention = listing.clone();
+                *mention = indicator.clone();
             }
         }
     }
 
-    /// Finds restricted values in a field that would tighten its unit's marking.
+    /// Searches a field for restricted values. Returns the merged restriction of those that would tighten its
+    /// unit's marking.
     pub(super) fn repeated_in(
         &self,
         schema: &dyn Schema,
@@ -152,62 +182,77 @@ impl RestrictedValues {
         if self.subjects.is_empty() && self.mentions.is_empty() && self.creator.is_empty() {
             return None;
         }
-        let mut found: Option<RestrictionSource> = None;
+
+        let mut merged: Option<RestrictionSource> = None;
         for attribute in field {
-            // Skip attribution fields, which `tlp:ex:chr` removes anyway.
-            let creator = (!self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute))
-                .then_some(&self.creator);
+            // The creator's name may stand in attribution fields, because those are stripped anyway.
+            let must_hide_creator =
+                !self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute);
+
             self.each_candidate_in(schema, unit, attribute, &mut |key| {
-                let sources = [Some(&self.subjects), Some(&self.mentions), creator].into_iter().flatten();
-                for source in sources.filter_map(|sources| sources.get(&key)) {
-                    match &mut found {
-                        Some(found) if found.restriction == source.restriction => {}
-                        _ if !source.restriction.tightens(&unit.marking) => {}
-                        Some(found) => found.add(source),
-                        None => found = Some(source.clone()),
+                let creator = if must_hide_creator { self.creator.get(&key) } else { None };
+                for source in [self.subjects.get(&key), self.mentions.get(&key), creator] {
+                    if let Some(source) = source
+                        && is_new_restriction(source, merged.as_ref(), &unit.marking)
+                    {
+                        match &mut merged {
+                            Some(merged) => merged.add(source),
+                            None => merged = Some(source.clone()),
+                        }
                     }
                 }
             });
         }
-        found
+
+        merged
     }
 
+    /// Calls `on_candidate` with the hash of each run of words in an attribute that may be a restricted value.
     fn each_candidate_in(
         &self,
         schema: &dyn Schema,
         unit: &Unit,
         attribute: &Attribute,
-        candidate: &mut dyn FnMut(u64),
+        on_candidate: &mut dyn FnMut(u64),
     ) {
+        // A value can also leak through a JSON key that the author chose.
         for step in schema.free_keys(attribute) {
             if let PathStep::Key(key) = step {
-                each_candidate(&self.endings, key, STRUCTURAL_CHARS_MIN, candidate);
+                each_candidate(&self.endings, key, STRUCTURAL_CHARS_MIN, on_candidate);
             }
         }
+
         let Some(text) = scalar_text(attribute) else { return };
         let roles = schema.roles(unit, attribute);
-        let is_identity = roles.has(FieldRoles::REFERENCE) && text.len() == UUID_BYTES;
+        let is_uuid_reference = roles.has(FieldRoles::REFERENCE) && text.len() == UUID_BYTES;
+
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(bytes) = BASE64_MIME.decode(text.as_bytes())
         {
             // Search the UTF-8 runs of a binary file. No value is shorter than three bytes.
             for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
-                each_candidate(&self.endings, text, 0, candidate);
+                each_candidate(&self.endings, text, 0, on_candidate);
             }
         } else if !roles.has(FieldRoles::VOCABULARY) {
-            each_candidate(&self.endings, &text, 0, candidate);
-        } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_identity {
-            each_candidate(&self.endings, &text, STRUCTURAL_CHARS_MIN, candidate);
+            each_candidate(&self.endings, &text, 0, on_candidate);
+        } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_uuid_reference {
+            // In a field with a fixed vocabulary, short matches are coincidence.
+            each_candidate(&self.endings, &text, STRUCTURAL_CHARS_MIN, on_candidate);
         }
     }
 }
 
-/// Calls `candidate` with the key of each possible phrase in any decoded form of the text.
-fn each_candidate(endings: &PhraseIndex, text: &str, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
+/// Whether `source` differs from what was `merged` so far, and would tighten `marking`.
+fn is_new_restriction(source: &RestrictionSource, merged: Option<&RestrictionSource>, marking: &Marking) -> bool {
+    merged.is_none_or(|merged| merged.restriction != source.restriction) && source.restriction.tightens(marking)
+}
+
+/// Calls `on_candidate` with the key of each possible phrase in any decoded form of the text.
+fn each_candidate(index: &PhraseIndex, text: &str, chars_min: usize, on_candidate: &mut dyn FnMut(u64)) {
     for reading in readings(text) {
-        endings.scan(reading.chars(), chars_min, candidate);
+        index.scan(reading.chars(), chars_min, on_candidate);
         if reading.contains(':') {
-            ipv6::addresses(&reading).for_each(|address| candidate(Phrase::of_ipv6(address).key));
+            ipv6::addresses(&reading).for_each(|address| on_candidate(Phrase::of_ipv6(address).key));
         }
     }
 }

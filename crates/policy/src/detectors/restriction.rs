@@ -12,7 +12,8 @@ pub(super) struct Restriction {
 impl Restriction {
     /// The restrictions that a unit has beyond those of its object, such as TLP:RED in a TLP:GREEN event. `None` if there are none.
     pub(super) fn beyond(marking: &Marking, container: &Marking) -> Option<Self> {
-        let limits = HandlingRules {
+        // Copy the rules that limit distribution. The role is kept apart, because a review can resolve it alone.
+        let rules = HandlingRules {
             pap: if marking.pap > container.pap { marking.pap } else { Pap::Clear },
             releasable_to: marking.releasable_to.clone(),
             not_releasable_to: marking.not_releasable_to.clone(),
@@ -29,12 +30,14 @@ impl Restriction {
             held: marking.held,
             ..HandlingRules::new(marking.tlp)
         };
-        let limits = Marking::stated(limits).unwrap_or_else(|_| marking.clone());
+        // If these rules are not valid on their own, the whole marking is the safe choice.
+        let limits = Marking::stated(rules).unwrap_or_else(|_| marking.clone());
+
         let restriction = Self {
-            limits: (!container.at_least_as_strict_as(&limits)).then_some(limits),
+            limits: if container.at_least_as_strict_as(&limits) { None } else { Some(limits) },
             role: marking.identifier_role.unwrap_or_default(),
         };
-        (!restriction.is_none()).then_some(restriction)
+        if restriction.is_none() { None } else { Some(restriction) }
     }
 
     pub(super) fn own_organisation() -> Self {
@@ -56,7 +59,10 @@ impl Restriction {
     }
 
     pub(super) fn applied_to(&self, marking: &Marking) -> Marking {
-        let limited = self.limits.as_ref().map_or_else(|| marking.clone(), |limits| both(marking, limits));
+        let limited = match &self.limits {
+            Some(limits) => both(marking, limits),
+            None => marking.clone(),
+        };
         if self.role <= limited.identifier_role.unwrap_or_default() {
             return limited;
         }
@@ -69,22 +75,33 @@ impl Restriction {
 
     /// A short description for the publisher.
     pub(super) fn describe(&self) -> String {
-        let mut words = Vec::new();
+        let mut parts = Vec::new();
         if let Some(limits) = &self.limits {
-            words.extend((limits.tlp > Tlp::Clear).then(|| limits.tlp.label()));
-            words.extend((limits.pap > Pap::Clear).then(|| limits.pap.label()));
-            let is_own = limits.groups.as_ref().map(|groups| groups.is_empty());
-            words.extend(is_own.map(|is_own| if is_own { "own organisation only" } else { "sharing group" }));
-            words.extend(limits.not_before.map(|_| "embargo"));
-            words.extend(limits.held.map(|_| "held for review"));
+            if limits.tlp > Tlp::Clear {
+                parts.push(limits.tlp.label());
+            }
+            if limits.pap > Pap::Clear {
+                parts.push(limits.pap.label());
+            }
+            if let Some(groups) = &limits.groups {
+                parts.push(if groups.is_empty() { "own organisation only" } else { "sharing group" });
+            }
+            if limits.not_before.is_some() {
+                parts.push("embargo");
+            }
+            if limits.held.is_some() {
+                parts.push("held for review");
+            }
         }
-        words.extend(match self.role {
-            IdentifierRole::Attacker => None,
-            IdentifierRole::Unknown => Some("role unknown"),
-            IdentifierRole::Bystander => Some("bystander"),
-            IdentifierRole::Victim => Some("victim"),
-        });
-        if words.is_empty() { "restricted".to_owned() } else { words.join(", ") }
+
+        match self.role {
+            IdentifierRole::Attacker => {}
+            IdentifierRole::Unknown => parts.push("role unknown"),
+            IdentifierRole::Bystander => parts.push("bystander"),
+            IdentifierRole::Victim => parts.push("victim"),
+        }
+
+        if parts.is_empty() { "restricted".to_owned() } else { parts.join(", ") }
     }
 }
 

@@ -27,19 +27,28 @@ pub(super) enum IdentifierMatch<'t> {
 
 /// Calls `found` for each identifier until it returns `true`.
 pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
+    if text.contains('@') && mailboxes(text).map(IdentifierMatch::Mailbox).any(&mut *found) {
+        return true;
+    }
+    if (text.contains('.') || text.contains(':')) && addresses(text).any(&mut *found) {
+        return true;
+    }
+
     // Most texts are UUIDs, times and hashes: counting digits rules out nearly all searches.
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
-    let has = |sign: char| text.contains(sign);
-    (has('@') && mailboxes(text).any(|mailbox| found(IdentifierMatch::Mailbox(mailbox))))
-        || ((has('.') || has(':')) && addresses(text).any(&mut *found))
-        || (digits >= PHONE_DIGITS_MIN
-            && has('+')
-            && matches(&PHONE, text).filter(|phone| is_phone(phone)).any(|phone| found(IdentifierMatch::Phone(phone))))
-        || (digits >= IBAN_DIGITS_MIN
-            && text.bytes().any(|c| c.is_ascii_uppercase())
-            && matches(&IBAN, text).filter_map(iban_in).any(|account| found(IdentifierMatch::BankAccount(account))))
-        || (digits >= CARD_DIGITS_MIN
-            && matches(&CARD, text).filter(|card| is_card(card)).any(|card| found(IdentifierMatch::PaymentCard(card))))
+
+    let may_have_phone = digits >= PHONE_DIGITS_MIN && text.contains('+');
+    if may_have_phone && matches(&PHONE, text).any(|phone| is_phone(phone) && found(IdentifierMatch::Phone(phone))) {
+        return true;
+    }
+
+    let may_have_iban = digits >= IBAN_DIGITS_MIN && text.bytes().any(|c| c.is_ascii_uppercase());
+    if may_have_iban && matches(&IBAN, text).filter_map(iban_in).map(IdentifierMatch::BankAccount).any(&mut *found) {
+        return true;
+    }
+
+    let may_have_card = digits >= CARD_DIGITS_MIN;
+    may_have_card && matches(&CARD, text).any(|card| is_card(card) && found(IdentifierMatch::PaymentCard(card)))
 }
 
 /// The length of the shortest E.164 numbers in use.
@@ -114,7 +123,7 @@ fn decoded_once(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
-        let escape = after.split_first_chunk::<2>().filter(|_| *first == b'%');
+        let escape = if *first == b'%' { after.split_first_chunk::<2>() } else { None };
         let decoded = escape.and_then(|(digits, after)| Some((hex_byte(*digits)?, after)));
         let (byte, left) = decoded.unwrap_or((*first, after));
         bytes.push(byte);
@@ -140,30 +149,39 @@ fn pattern(text: &str) -> Regex {
 
 /// Returns the matches that are not part of a longer word or number.
 fn matches<'t>(pattern: &'static Regex, text: &'t str) -> impl Iterator<Item = &'t str> {
-    let stands_alone = move |found: &regex::Match<'_>| {
-        let before = text.get(..found.start()).and_then(|before| before.chars().next_back());
-        let after = text.get(found.end()..).unwrap_or_default();
-        let joins = |c: char| c.is_alphanumeric() || matches!(c, '_' | '=' | '/' | '+' | '-' | '.');
-        let goes_on = after.starts_with(|c: char| c.is_alphanumeric() || c == '_')
-            || (after.starts_with(['.', '-', '/']) && after.chars().nth(1).is_some_and(char::is_alphanumeric));
-        !before.is_some_and(joins) && !goes_on
-    };
-    pattern.find_iter(text).filter(stands_alone).map(|found| found.as_str())
+    pattern.find_iter(text).filter(move |found| is_whole_token(text, found)).map(|found| found.as_str())
+}
+
+fn is_whole_token(text: &str, found: &regex::Match<'_>) -> bool {
+    let before = text.get(..found.start()).unwrap_or_default();
+    let after = text.get(found.end()..).unwrap_or_default();
+
+    let extends_left =
+        before.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '=' | '/' | '+' | '-' | '.'));
+    let extends_right = after.starts_with(|c: char| c.is_alphanumeric() || c == '_')
+        || (after.starts_with(['.', '-', '/']) && after.chars().nth(1).is_some_and(char::is_alphanumeric));
+    !extends_left && !extends_right
 }
 
 fn addresses(text: &str) -> impl Iterator<Item = IdentifierMatch<'_>> {
-    let v4 = IPV4.find_iter(text).filter(move |found| {
-        let joins = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '.');
-        let after = text.get(found.end()..).unwrap_or_default();
-        let goes_on = after.starts_with(char::is_alphanumeric)
-            || (after.starts_with('.') && after.chars().nth(1).is_some_and(char::is_alphanumeric));
-        !joins(text.get(..found.start()).and_then(|before| before.chars().next_back())) && !goes_on
-    });
-    let v4 = v4.filter_map(move |found| {
-        let is_version = announces_version(text.get(..found.start())?) || ends_version(text.get(found.end()..)?);
-        Some(IdentifierMatch::Address(found.as_str().parse().ok()?, is_version))
-    });
+    let v4 = IPV4.find_iter(text).filter_map(move |found| parse_ipv4_match(text, found));
     v4.chain(ipv6::addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
+}
+
+/// Parses four dotted numbers as an address, unless they are part of a longer word or number.
+fn parse_ipv4_match<'t>(text: &'t str, found: regex::Match<'t>) -> Option<IdentifierMatch<'t>> {
+    let before = text.get(..found.start())?;
+    let after = text.get(found.end()..)?;
+
+    let extends_left = before.ends_with(|c: char| c.is_alphanumeric() || c == '.');
+    let extends_right = after.starts_with(char::is_alphanumeric)
+        || (after.starts_with('.') && after.chars().nth(1).is_some_and(char::is_alphanumeric));
+    if extends_left || extends_right {
+        return None;
+    }
+
+    let is_version = announces_version(before) || ends_version(after);
+    Some(IdentifierMatch::Address(found.as_str().parse().ok()?, is_version))
 }
 
 /// The longest suffix of at most `bytes` bytes.
@@ -179,6 +197,7 @@ fn announces_version(before: &str) -> bool {
         let product = product.rsplit([' ', '(', '"', '\'']).next().unwrap_or_default();
         return product.starts_with(char::is_uppercase) && !product.contains(['/', '.', ':']);
     }
+
     let mut words = before.rsplit(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let word = words.next().unwrap_or_default().to_ascii_lowercase();
     let earlier = words.next().unwrap_or_default().to_ascii_lowercase();
@@ -210,13 +229,13 @@ const IBAN_CHARS_MIN: usize = 15;
 fn is_card(text: &str) -> bool {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(10)).collect();
     let leading = |count: usize| digits.iter().take(count).fold(0, |number, digit| number * 10 + digit);
-    let issued = match digits.len() {
+    let has_known_issuer = match digits.len() {
         16 => matches!(leading(2), 35 | 40..=49 | 51..=55 | 65) || matches!(leading(4), 2221..=2720 | 6011),
         15 => matches!(leading(2), 34 | 37),
         14 => matches!(leading(2), 36 | 38),
         _ => false,
     };
-    issued && luhn(&digits)
+    has_known_issuer && luhn(&digits)
 }
 
 /// ISO/IEC 7812-1, annex B.

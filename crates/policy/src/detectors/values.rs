@@ -19,24 +19,27 @@ pub(super) enum ValueOccurrence {
     Mention,
 }
 
-/// Calls `found` for each value of a unit. `is_labelled` is false if only the identifier's role restricts the unit.
+/// Calls `on_value` for each value of a unit that must not leak: its main value, the indicators in its prose, and
+/// its name. `is_labelled` is false if only the identifier's role restricts the unit.
 pub(super) fn each_value(
     schema: &dyn Schema,
     unit: &Unit,
     is_labelled: bool,
-    found: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
+    on_value: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
 ) {
-    let holding = match schema.unit_role(unit) {
+    let occurrence = match schema.unit_role(unit) {
         UnitRole::Derived => return,
         // A deleted indicator counts as a mention, because its value may have been added again with a new label.
         UnitRole::Indicator if !schema.is_deleted(unit) => ValueOccurrence::Subject,
         _ => ValueOccurrence::Mention,
     };
-    let mut values = ValueCollector { found, chars_min: CHARS_MIN };
+
+    let mut collector = ValueCollector { found: on_value, chars_min: CHARS_MIN };
     if let Some(value) = schema.value(unit).and_then(scalar_text) {
         let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
-        values.of_indicator(&value, value_type, holding, is_labelled);
+        collector.of_indicator(&value, value_type, occurrence, is_labelled);
     }
+
     let mut name: Option<&Attribute> = None;
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let roles = schema.roles(unit, field);
@@ -44,25 +47,28 @@ pub(super) fn each_value(
         if roles.has(FieldRoles::NAME) && name.is_none_or(|name| field.path.len() < name.path.len()) {
             name = Some(field);
         }
-        if let Some(prose) = text(field).filter(|_| roles.has(FieldRoles::PROSE)) {
-            values.of_prose(&prose, roles.has(FieldRoles::BODY));
+        if roles.has(FieldRoles::PROSE)
+            && let Some(prose) = text(field)
+        {
+            collector.of_prose(&prose, roles.has(FieldRoles::BODY));
         }
     }
+
     if let Some(name) = name.and_then(scalar_text) {
-        values.add(ValueOccurrence::Mention, &name);
+        collector.add(ValueOccurrence::Mention, &name);
     }
 }
 
-/// Calls `found` for the names of the organisation that created an object.
+/// Calls `on_value` for the names of the organisation that created an object.
 pub(super) fn each_creator_name(
     schema: &dyn Schema,
     container: &Unit,
-    found: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
+    on_value: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
 ) {
-    let mut values = ValueCollector { found, chars_min: NAME_CHARS_MIN };
+    let mut collector = ValueCollector { found: on_value, chars_min: NAME_CHARS_MIN };
     for field in &container.attributes {
         if schema.roles(container, field).has(FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID) {
-            values.add(ValueOccurrence::Mention, &text(field).unwrap_or_default());
+            collector.add(ValueOccurrence::Mention, &text(field).unwrap_or_default());
         }
     }
 }
@@ -73,7 +79,8 @@ struct ValueCollector<'f> {
 }
 
 impl ValueCollector<'_> {
-    fn of_indicator(&mut self, value: &str, value_type: ValueType, holding: ValueOccurrence, is_labelled: bool) {
+    /// Adds an indicator's value to those that must not leak, with the parts and variants that would reveal it.
+    fn of_indicator(&mut self, value: &str, value_type: ValueType, occurrence: ValueOccurrence, is_labelled: bool) {
         let kind = value_type.single().unwrap_or(ValueKind::Other);
         match kind {
             ValueKind::Generic => return,
@@ -82,42 +89,51 @@ impl ValueCollector<'_> {
             ValueKind::Term => return self.of_prose(value, false),
             _ => {}
         }
+
         let is_name = value_type.is_name;
         let is_composite = value_type.second.is_some();
         for reading in readings(value) {
+            // A composite value has the form `domain|ip`.
             for part in reading.split(|c| is_composite && c == '|').map(str::trim) {
+                // Names may be shorter than other values, and "Acme GmbH" also appears as "Acme".
                 self.chars_min = if is_name { NAME_CHARS_MIN } else { CHARS_MIN };
-                self.add(holding, without_scheme(part));
+                self.add(occurrence, without_scheme(part));
                 if is_name && let Some(name) = without_legal_form(part) {
                     self.add(ValueOccurrence::Mention, name);
                 }
+
                 self.chars_min = CHARS_MIN;
-                self.of_parts(part, holding, kind, is_labelled);
+                self.of_parts(part, occurrence, kind, is_labelled);
             }
         }
     }
 
     /// Adds parts and encodings that would reveal the value, such as a URL's host.
-    fn of_parts(&mut self, value: &str, holding: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
+    fn of_parts(&mut self, value: &str, occurrence: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
         if value.contains(char::is_whitespace) {
             return self.of_prose(value, false);
         }
-        if let Some((_, domain)) = value.rsplit_once('@').filter(|_| !value.contains('/')) {
-            // Phishing links carry their recipient in Base64.
-            self.add(holding, &BASE64.encode(value.as_bytes()));
+
+        if !value.contains('/')
+            && let Some((_, domain)) = value.rsplit_once('@')
+        {
+            // An email address. Phishing links carry their recipient in Base64.
+            self.add(occurrence, &BASE64.encode(value.as_bytes()));
             if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
                 self.add(ValueOccurrence::Mention, domain);
             }
         } else if value.contains(['/', ':', '|']) {
-            // A restricted link to a report does not make the hosting site sensitive.
+            // A URL. A restricted link to a report does not make the hosting site sensitive.
             if kind != ValueKind::Link {
-                self.of_word(without_scheme(value).split(['/', '?', '#']).next().unwrap_or_default());
+                let host = without_scheme(value).split(['/', '?', '#']).next().unwrap_or_default();
+                self.of_word(host);
             }
-        } else if let Some((first, rest)) = value.split_once('.') {
-            if first.eq_ignore_ascii_case("www") {
-                self.add(ValueOccurrence::Mention, rest);
-            } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first) {
-                self.add(ValueOccurrence::Mention, first);
+        } else if let Some((first_label, parent_domain)) = value.split_once('.') {
+            // A host name. It may be repeated without `www`, or as the bare name of the machine.
+            if first_label.eq_ignore_ascii_case("www") {
+                self.add(ValueOccurrence::Mention, parent_domain);
+            } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first_label) {
+                self.add(ValueOccurrence::Mention, first_label);
             }
         }
     }
@@ -127,6 +143,7 @@ impl ValueCollector<'_> {
         if is_body && let Some(phrase) = Phrase::of(prose).filter(|all| !all.is_cut && all.chars >= TOKEN_CHARS_MIN) {
             (self.found)(ValueOccurrence::Mention, prose, phrase);
         }
+
         for reading in readings(prose) {
             let words = reading.split(|c: char| c.is_whitespace() || "\"'`<>(),;".contains(c));
             for word in words.map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())) {
@@ -141,32 +158,38 @@ impl ValueCollector<'_> {
 
     /// Adds the IP and email addresses, host names, hashes and similar tokens found in one word.
     fn of_word(&mut self, word: &str) {
-        let mut is_mailbox = false;
-        any_identifier(word, &mut |found| {
-            match found {
+        let mut has_personal_identifier = false;
+        any_identifier(word, &mut |identifier| {
+            match identifier {
                 IdentifierMatch::Address(address, _) => self.add(ValueOccurrence::Mention, &address.to_string()),
                 IdentifierMatch::Mailbox(text)
                 | IdentifierMatch::Phone(text)
                 | IdentifierMatch::BankAccount(text)
                 | IdentifierMatch::PaymentCard(text) => {
-                    is_mailbox = true;
+                    has_personal_identifier = true;
                     self.add(ValueOccurrence::Mention, text);
                 }
             }
+            // Keep searching.
             false
         });
-        for host in host_names(word).filter(|host| !is_mailbox && is_host(host)) {
-            self.add(ValueOccurrence::Mention, &host);
+
+        // The domain of an email address is shared with others, so it is not added by itself.
+        if !has_personal_identifier {
+            for host in host_names(word).filter(|host| is_host(host)) {
+                self.add(ValueOccurrence::Mention, &host);
+            }
         }
+
         if is_token(word) {
             self.add(ValueOccurrence::Mention, word);
         }
     }
 
-    fn add(&mut self, holding: ValueOccurrence, value: &str) {
+    fn add(&mut self, occurrence: ValueOccurrence, value: &str) {
         for spelling in spellings(&value.to_lowercase()) {
             if let Some(phrase) = Phrase::of(&spelling).filter(|phrase| self.is_distinctive(&spelling, phrase)) {
-                (self.found)(holding, &spelling, phrase);
+                (self.found)(occurrence, &spelling, phrase);
             }
         }
     }
@@ -188,7 +211,10 @@ const TOKEN_CHARS_MIN: usize = 12;
 
 /// Strips the URL scheme, so that defanged `hxxps://` matches `https://`.
 fn without_scheme(value: &str) -> &str {
-    value.split_once("://").filter(|(scheme, _)| !scheme.contains([' ', '/', '.'])).map_or(value, |(_, rest)| rest)
+    match value.split_once("://") {
+        Some((scheme, rest)) if !scheme.contains([' ', '/', '.']) => rest,
+        _ => value,
+    }
 }
 
 fn without_legal_form(name: &str) -> Option<&str> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::{Attribute, UnitKind};
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{Schema, ValueKind};
 use cresset_protocol::object::units::Units;
@@ -27,23 +27,34 @@ impl Victims {
     /// Collects the victims' countries and sectors from all units of an object.
     pub fn of_in(schema: &dyn Schema, units: &Units) -> Self {
         let mut victims = Self::default();
-        let country = |field: &Attribute| Country::parse(&text(field)?).ok();
         for unit in units.iter() {
             if unit.marking.identifier_role == Some(IdentifierRole::Victim) {
                 let is_country = |field: &&Attribute| matches!(field.coarser_of(), Some((_, CoarserForm::Country)));
-                victims.countries.extend(unit.attributes.iter().filter(is_country).filter_map(country));
+                victims.countries.extend(unit.attributes.iter().filter(is_country).filter_map(parse_country));
             }
             if unit.kind == UnitKind::Tag {
                 victims.sectors.extend(labels(schema, &unit).filter_map(|(_, tag)| sector(&tag)));
             }
-            // Check the value before the type, because that is cheaper and few values are country codes.
-            let stated = (unit.kind == UnitKind::Attribute).then(|| schema.value(&unit)).flatten();
-            let stated = stated.filter(|value| value.coarser_of().is_none()).and_then(country);
-            let is_target = || schema.value_type(&unit).and_then(|it| it.single()) == Some(ValueKind::TargetCountry);
-            victims.countries.extend(stated.filter(|_| is_target()));
+            victims.countries.extend(find_target_country(schema, &unit));
         }
         victims
     }
+}
+
+/// The country of an attribute that states where an attack's target is.
+fn find_target_country(schema: &dyn Schema, unit: &Unit) -> Option<Country> {
+    if unit.kind != UnitKind::Attribute {
+        return None;
+    }
+
+    // Check the value before the type, because that is cheaper and few values are country codes.
+    let value = schema.value(unit).filter(|value| value.coarser_of().is_none())?;
+    let country = parse_country(value)?;
+    if schema.value_type(unit)?.single() == Some(ValueKind::TargetCountry) { Some(country) } else { None }
+}
+
+fn parse_country(field: &Attribute) -> Option<Country> {
+    Country::parse(&text(field)?).ok()
 }
 
 /// Parses the affected sector from a MISP galaxy tag, or a tag of the `nis`, `nis2` or `eu-nis-sector-and-subsectors` taxonomy.
@@ -57,12 +68,13 @@ fn sector(tag: &str) -> Option<Sector> {
             | "eu-nis-sector-and-subsectors:eu-nis-oes"
             | "misp-galaxy:sector"
     );
-    names_sector.then(|| named(&value.to_ascii_lowercase())).flatten()
+    if names_sector { named(&value.to_ascii_lowercase()) } else { None }
 }
 
 /// Maps a sector name from MISP's taxonomies to a sector of Directive (EU) 2022/2555, annexes I and II.
 fn named(value: &str) -> Option<Sector> {
     Some(match value {
+        // Annex I: sectors of high criticality.
         "energy" | "electric" | "gas" | "oil" => Sector::Energy,
         "transport" | "civil aviation" | "maritime" | "railway" | "shipping" => Sector::Transport,
         "banking" | "bank" => Sector::Banking,
@@ -80,6 +92,8 @@ fn named(value: &str) -> Option<Sector> {
         "ict-services" | "managed services provider" => Sector::IctServices,
         "public-administration" | "government" | "government, administration" => Sector::PublicAdministration,
         "space" => Sector::Space,
+
+        // Annex II: other critical sectors.
         "courier" | "postal" => Sector::Postal,
         "waste-management" | "waste" => Sector::Waste,
         "chemical" | "chemicals" => Sector::Chemicals,

@@ -19,21 +19,29 @@ pub(crate) fn excess(policies: &str) -> Option<String> {
     if policies.len() > BUNDLE_BYTES_MAX {
         return Some(format!("the policies are {} bytes long, but the limit is {BUNDLE_BYTES_MAX}", policies.len()));
     }
+
     let most = without_quotes_and_comments(policies).split(';').map(operators).max().unwrap_or(0);
-    (most > OPERATORS_MAX)
-        .then(|| format!("a policy has {most} operators and brackets, but the limit is {OPERATORS_MAX}"))
+    if most > OPERATORS_MAX {
+        return Some(format!("a policy has {most} operators and brackets, but the limit is {OPERATORS_MAX}"));
+    }
+    None
 }
 
 /// Counts the tokens that can nest expressions: brackets, operators, `.` and `if`.
 fn operators(policy: &str) -> usize {
-    let mut before = ' ';
-    let of_symbols = policy.chars().filter(|symbol| {
+    let mut count = 0;
+    let mut previous = ' ';
+    for symbol in policy.chars() {
         // `&&`, `||`, `==`, `<=` and the like are one each.
-        let ends_another = matches!((before, *symbol), ('&', '&') | ('|', '|') | ('=' | '!' | '<' | '>', '='));
-        before = if ends_another { ' ' } else { *symbol };
-        !ends_another && "([{.!-+*<>=&|".contains(*symbol)
-    });
-    of_symbols.count() + policy.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| *word == "if").count()
+        let is_second_half = matches!((previous, symbol), ('&', '&') | ('|', '|') | ('=' | '!' | '<' | '>', '='));
+        previous = if is_second_half { ' ' } else { symbol };
+        if !is_second_half && "([{.!-+*<>=&|".contains(symbol) {
+            count += 1;
+        }
+    }
+
+    let words = policy.split(|c: char| !c.is_alphanumeric() && c != '_');
+    count + words.filter(|word| *word == "if").count()
 }
 
 /// Runs `work` on a thread with a large stack.

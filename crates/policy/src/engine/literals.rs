@@ -23,15 +23,24 @@ pub(super) struct ImpossibleComparison {
 /// The first impossible comparison of a policy in Cedar's JSON form.
 pub(super) fn impossible(policy: &Value) -> Option<ImpossibleComparison> {
     match policy {
-        Value::Object(map) => entity(policy).or_else(|| {
-            map.iter().find_map(|(operator, operand)| {
-                let here = COMPARISONS.contains(&operator.as_str()).then(|| comparison(operand)).flatten();
-                here.or_else(|| impossible(operand))
-            })
-        }),
+        Value::Object(map) => {
+            if let Some(found) = entity(policy) {
+                return Some(found);
+            }
+            map.iter().find_map(|(operator, operand)| find_in_operation(operator, operand))
+        }
         Value::Array(items) => items.iter().find_map(impossible),
         _ => None,
     }
+}
+
+fn find_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleComparison> {
+    if COMPARISONS.contains(&operator)
+        && let Some(found) = comparison(operand)
+    {
+        return Some(found);
+    }
+    impossible(operand)
 }
 
 /// Finds an entity id that no input can have. Cedar checks action ids itself.
@@ -47,8 +56,11 @@ fn entity(uid: &Value) -> Option<ImpossibleComparison> {
         "Source" => ValidValues::Sources,
         _ => return None,
     };
-    let is_one = ids.hold(id);
-    (!is_one).then(|| ImpossibleComparison { attribute: kind.to_owned(), word: id.to_owned(), known: ids.to_string() })
+
+    if ids.hold(id) {
+        return None;
+    }
+    Some(ImpossibleComparison { attribute: kind.to_owned(), word: id.to_owned(), known: ids.to_string() })
 }
 
 const COMPARISONS: [&str; 5] = ["==", "!=", "contains", "containsAll", "containsAny"];
@@ -61,11 +73,15 @@ fn comparison(sides: &Value) -> Option<ImpossibleComparison> {
 
 fn compared(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
     let access = attribute.get(".")?;
-    let of = access.get("left")?.get("Var")?.as_str()?;
+    let variable = access.get("left")?.get("Var")?.as_str()?;
     let name = access.get("attr")?.as_str()?;
-    let values = ValidValues::of(of, name)?;
+    let values = ValidValues::of(variable, name)?;
     let word = literals(literal).find(|word| !values.hold(word))?;
-    Some(ImpossibleComparison { attribute: format!("{of}.{name}"), word: word.to_owned(), known: values.to_string() })
+    Some(ImpossibleComparison {
+        attribute: format!("{variable}.{name}"),
+        word: word.to_owned(),
+        known: values.to_string(),
+    })
 }
 
 /// The texts of a literal: itself, or the members of a set.
@@ -87,6 +103,7 @@ enum ValidValues {
 }
 
 impl ValidValues {
+    /// The values that `variable.attribute` can have in a rule, or `None` if they are not restricted.
     fn of(variable: &str, attribute: &str) -> Option<Self> {
         Some(match (variable, attribute) {
             ("principal", "status") => Self::Words(HubStatus::WORDS),
@@ -103,6 +120,8 @@ impl ValidValues {
             ("resource", "held") => Self::WordsOrNone(HeldReason::WORDS),
             ("context", "lane") => Self::Words(Lane::WORDS),
             ("context", "surface") => Self::Words(ExportDestination::WORDS),
+
+            // These have no fixed list, so only their form is checked.
             ("principal", "country" | "jurisdiction")
             | ("resource", "originCountry" | "releasableTo" | "notReleasableTo" | "victimCountries")
             | ("context", "ownCountry") => Self::Countries,

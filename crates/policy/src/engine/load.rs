@@ -25,9 +25,9 @@ const WITHDRAW: &str = PolicyAction::Withdraw.action();
 const RANK_DEFAULT: u32 = 1_000;
 
 pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
-    let mut loading = EngineBuilder::begin(check_layers(bundles)?)?;
-    bundles.iter().try_for_each(|bundle| loading.add(bundle))?;
-    Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..loading.engine })
+    let mut builder = EngineBuilder::begin(check_layers(bundles)?)?;
+    bundles.iter().try_for_each(|bundle| builder.add(bundle))?;
+    Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..builder.engine })
 }
 
 /// Requires the built-in baseline first, then ascending layers. Upper layers may carry an older schema as long as their policies
@@ -56,12 +56,19 @@ impl EngineBuilder {
     /// Starts with the baseline's schema and no policies.
     pub(crate) fn begin(baseline: &PolicyBundle) -> Result<Self, EngineError> {
         // Logs and saved plans name the baseline by a digest that covers its schema, so a later attribute is declared here.
-        let schema = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
-        let (schema, _warnings) = Schema::from_cedarschema_str(&schema).map_err(|e| text(baseline, e))?;
-        let vocabulary = EntityBuilder::new()?;
-        let empty = |action| (action, ActionPolicies { action: vocabulary.action(action), policies: PolicySet::new() });
+        let schema_text = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
+        let (schema, _warnings) = Schema::from_cedarschema_str(&schema_text).map_err(|e| text(baseline, e))?;
+
+        // Cedar evaluates every policy in a set, so each action gets a set of its own.
+        let entity_builder = EntityBuilder::new()?;
+        let mut policies_by_action = BTreeMap::new();
+        for name in actions() {
+            let action = entity_builder.action(name);
+            policies_by_action.insert(name, ActionPolicies { action, policies: PolicySet::new() });
+        }
+
         let engine = Engine {
-            rulebooks: actions().map(empty).collect(),
+            rulebooks: policies_by_action,
             rules: Rule::built_in().into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))).collect(),
             obligations: BTreeMap::new(),
             generalises: false,
@@ -73,7 +80,7 @@ impl EngineBuilder {
             mentions_sector: false,
             mentions_public_body: false,
             schema,
-            vocabulary,
+            vocabulary: entity_builder,
             cache: RwLock::default(),
         };
         Ok(Self { validator: Validator::new(engine.schema.clone()), engine })
@@ -92,10 +99,12 @@ impl EngineBuilder {
         if let Some(excess) = bounds::excess(&bundle.policies) {
             return Err(text(bundle, excess));
         }
+
         let parsed: PolicySet = bundle.policies.parse().map_err(|e: cedar_policy::ParseErrors| text(bundle, e))?;
         if parsed.templates().next().is_some() {
             return Err(text(bundle, "templates are not supported"));
         }
+
         let result = self.validator.validate(&parsed, ValidationMode::Strict);
         if let Some(error) = result.validation_errors().next() {
             return Err(text(bundle, error));
@@ -103,61 +112,90 @@ impl EngineBuilder {
         if let Some(warning) = result.validation_warnings().find(|warning| never_applies(warning)) {
             return Err(text(bundle, warning));
         }
+
         parsed.policies().try_for_each(|policy| self.add_policy(bundle, policy))
     }
 
+    /// Checks one Cedar policy and its annotations, and adds it to the set of each action that it covers.
     fn add_policy(&mut self, bundle: &PolicyBundle, policy: &Policy) -> Result<(), EngineError> {
-        let fault = |fault| EngineError::Annotation {
-            bundle: bundle.name.clone(),
-            policy: policy.annotation("id").map_or_else(|| policy.id().to_string(), str::to_owned),
-            fault,
-        };
-        let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or_else(|| fault(RuleAnnotationError::Id))?;
-        // Prefix an id that a lower layer uses, so that a new consortium rule cannot stop a national policy from loading.
-        let is_below = self.engine.rules.get(id).is_some_and(|other| other.layer != bundle.layer);
-        let id = if is_below { id_above(bundle.layer, id) } else { id.to_owned() };
-        let id = id.as_str();
-        let words = policy.annotation("words").filter(|words| !words.is_empty());
-        let rank = policy.annotation("rank").map_or(Ok(RANK_DEFAULT), str::parse);
-        let rule = Rule {
-            id: id.to_owned(),
-            words: words.ok_or_else(|| fault(RuleAnnotationError::Words))?.to_owned(),
-            clause: policy.annotation("clause").map(str::to_owned),
-            review: policy.annotation("review") == Some("true"),
-            rank: rank.map_err(|_| fault(RuleAnnotationError::Rank))?,
-            layer: bundle.layer,
-        };
-        self.check_tightens(bundle, policy, id)?;
-        if let Some(obligation) = self.obligation(policy).map_err(fault)? {
-            // Generalising releases victim data, which only the national layer may decide.
-            if obligation.forms().is_some() && bundle.layer != Layer::National {
-                return Err(fault(RuleAnnotationError::ObligationNational));
-            }
-            self.engine.generalises |= obligation.forms().is_some();
-            self.engine.obligations.insert(id.to_owned(), obligation);
-        }
-        if let Some(tlp) = self.default_tlp(policy).map_err(fault)? {
-            self.engine.defaults.insert(id.to_owned(), tlp);
-        }
-        if self.engine.rules.insert(id.to_owned(), Arc::new(rule)).is_some() {
-            return Err(fault(RuleAnnotationError::IdTwice));
-        }
+        let annotation_error = |fault| annotation_error(bundle, policy, fault);
+
+        let rule = self.parse_rule(bundle.layer, policy).map_err(annotation_error)?;
+        let id = rule.id.clone();
+        self.check_tightens(bundle, policy, &id)?;
+        self.register_rule(rule, policy).map_err(annotation_error)?;
+
+        // Cedar checks types but not values, so a `forbid` with a misspelt value would protect nothing.
         let json = policy.to_json().map_err(|e| text(bundle, e))?;
         if let Some(ImpossibleComparison { attribute, word, known }) = literals::impossible(&json) {
-            let bundle = bundle.name.clone();
-            return Err(EngineError::Word { bundle, policy: id.to_owned(), attribute, word, known });
+            return Err(EngineError::Word { bundle: bundle.name.clone(), policy: id, attribute, word, known });
         }
-        self.engine.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
-        self.engine.reads_anchoring |= reads(&json, "resource", "anchoring");
-        // Search the whole rule, because it can reach the principal through any expression.
-        let whole_rule = json.to_string();
-        self.engine.mentions_sector |= whole_rule.contains("sector");
-        self.engine.mentions_public_body |= whole_rule.contains("publicBody");
-        let (policy, actions) = (policy.new_id(PolicyId::new(id)), policy.action_constraint());
-        for rulebook in self.engine.rulebooks.values_mut().filter(|rulebook| is_among(&actions, &rulebook.action)) {
-            rulebook.policies.add(policy.clone()).map_err(|e| text(bundle, e))?;
+        self.record_used_attributes(&json);
+
+        // Cedar reports deciding policies by id, so the policy takes the id of its rule.
+        let renamed = policy.new_id(PolicyId::new(&id));
+        let actions = policy.action_constraint();
+        for set in self.engine.rulebooks.values_mut() {
+            if is_among(&actions, &set.action) {
+                set.policies.add(renamed.clone()).map_err(|e| text(bundle, e))?;
+            }
         }
         Ok(())
+    }
+
+    /// Reads a rule's metadata from the annotations of its policy. `@id` and `@words` are required.
+    fn parse_rule(&self, layer: Layer, policy: &Policy) -> Result<Rule, RuleAnnotationError> {
+        let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or(RuleAnnotationError::Id)?;
+        let reason =
+            policy.annotation("words").filter(|reason| !reason.is_empty()).ok_or(RuleAnnotationError::Words)?;
+        let rank = match policy.annotation("rank") {
+            Some(rank) => rank.parse().map_err(|_| RuleAnnotationError::Rank)?,
+            None => RANK_DEFAULT,
+        };
+
+        // Prefix an id that a lower layer uses, so that a new consortium rule cannot stop a national policy from loading.
+        let is_used_below = self.engine.rules.get(id).is_some_and(|other| other.layer != layer);
+        Ok(Rule {
+            id: if is_used_below { id_above(layer, id) } else { id.to_owned() },
+            words: reason.to_owned(),
+            clause: policy.annotation("clause").map(str::to_owned),
+            review: policy.annotation("review") == Some("true"),
+            rank,
+            layer,
+        })
+    }
+
+    /// Stores a rule under its id, with the obligation or default label that it carries.
+    fn register_rule(&mut self, rule: Rule, policy: &Policy) -> Result<(), RuleAnnotationError> {
+        if let Some(obligation) = self.obligation(policy)? {
+            // Generalising releases victim data, which only the national layer may decide.
+            let generalises = obligation.forms().is_some();
+            if generalises && rule.layer != Layer::National {
+                return Err(RuleAnnotationError::ObligationNational);
+            }
+            self.engine.generalises |= generalises;
+            self.engine.obligations.insert(rule.id.clone(), obligation);
+        }
+
+        if let Some(tlp) = self.default_tlp(policy)? {
+            self.engine.defaults.insert(rule.id.clone(), tlp);
+        }
+
+        if self.engine.rules.insert(rule.id.clone(), Arc::new(rule)).is_some() {
+            return Err(RuleAnnotationError::IdTwice);
+        }
+        Ok(())
+    }
+
+    /// Notes which optional inputs a policy reads. Callers and caches may ignore those that no policy reads.
+    fn record_used_attributes(&mut self, policy: &Value) {
+        self.engine.clock_matters |= reads(policy, "context", "now") || reads(policy, "resource", "logged");
+        self.engine.reads_anchoring |= reads(policy, "resource", "anchoring");
+
+        // Search the whole rule, because it can reach the principal through any expression.
+        let whole_rule = policy.to_string();
+        self.engine.mentions_sector |= whole_rule.contains("sector");
+        self.engine.mentions_public_body |= whole_rule.contains("publicBody");
     }
 
     fn obligation(&self, policy: &Policy) -> Result<Option<Obligation>, RuleAnnotationError> {
@@ -188,7 +226,8 @@ impl EngineBuilder {
     fn check_tightens(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
         let touches = |action: &str| is_among(&policy.action_constraint(), &self.engine.vocabulary.action(action));
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.is_only_about(policy, action));
-        let may = match (bundle.layer, policy.effect()) {
+
+        let is_allowed = match (bundle.layer, policy.effect()) {
             (Layer::Baseline, _) => true,
             (_, Effect::Forbid) if touches(OBLIGE) || touches(LABEL) => false,
             (_, Effect::Forbid) if touches(WITHDRAW) => {
@@ -198,7 +237,11 @@ impl EngineBuilder {
             (Layer::Consortium, Effect::Permit) => is_only(&[OBLIGE, RELAY, LABEL]),
             (Layer::National, Effect::Permit) => is_only(&[OBLIGE]),
         };
-        if may { Ok(()) } else { Err(EngineError::Widens { bundle: bundle.name.clone(), policy: id.to_owned() }) }
+        if is_allowed {
+            Ok(())
+        } else {
+            Err(EngineError::Widens { bundle: bundle.name.clone(), policy: id.to_owned() })
+        }
     }
 
     fn is_only_about(&self, policy: &Policy, action: &str) -> bool {
@@ -230,22 +273,30 @@ fn is_rule_id(id: &str) -> bool {
 }
 
 /// Whether a policy reads an attribute of a variable, or the variable as a whole. Walks Cedar's JSON form of the policy.
-fn reads(json: &Value, of: &str, attribute: &str) -> bool {
+fn reads(json: &Value, owner: &str, attribute: &str) -> bool {
     match json {
         Value::Object(map) => map.iter().any(|(operator, operand)| match operator.as_str() {
-            "Var" => operand == of,
-            "." | "has" if operand.get("left").and_then(variable) == Some(of) => {
+            "Var" => operand == owner,
+            "." | "has" if operand.get("left").and_then(variable) == Some(owner) => {
                 operand.get("attr").is_none_or(|name| name == attribute)
             }
-            _ => reads(operand, of, attribute),
+            _ => reads(operand, owner, attribute),
         }),
-        Value::Array(items) => items.iter().any(|item| reads(item, of, attribute)),
+        Value::Array(items) => items.iter().any(|item| reads(item, owner, attribute)),
         _ => false,
     }
 }
 
 fn variable(json: &Value) -> Option<&str> {
     json.get("Var")?.as_str()
+}
+
+fn annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnnotationError) -> EngineError {
+    let id = match policy.annotation("id") {
+        Some(id) => id.to_owned(),
+        None => policy.id().to_string(),
+    };
+    EngineError::Annotation { bundle: bundle.name.clone(), policy: id, fault }
 }
 
 fn text(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {

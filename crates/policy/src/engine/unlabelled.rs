@@ -32,6 +32,6 @@ impl Engine {
 /// Normalises a source name: trims it, and lower-cases it if it is a UUID.
 pub(super) fn normal_source(source: &str) -> String {
     let source = source.trim();
-    let small = source.to_ascii_lowercase();
-    if ObjectUuid::parse_hyphenated(&small).is_ok() { small } else { source.to_owned() }
+    let lowercase = source.to_ascii_lowercase();
+    if ObjectUuid::parse_hyphenated(&lowercase).is_ok() { lowercase } else { source.to_owned() }
 }

@@ -78,6 +78,7 @@ pub struct MarkingClass {
 }
 
 impl From<&Marking> for MarkingClass {
+    /// Copies what rules may see of a marking. The detectors' findings start empty.
     fn from(marking: &Marking) -> Self {
         Self {
             tlp: marking.tlp,
@@ -88,6 +89,7 @@ impl From<&Marking> for MarkingClass {
             groups: marking.groups.clone(),
             purposes: marking.purposes.clone(),
             lawful_bases: marking.lawful_bases.clone(),
+            // Only the presence of a mark is kept, so that no log record copies its text.
             classified: !marking.classifications.is_empty(),
             exercise: marking.exercise,
             not_before: marking.not_before,

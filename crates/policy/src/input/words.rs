@@ -14,7 +14,7 @@ pub(crate) trait PolicyEnum: Copy + 'static {
 
     fn word(self) -> &'static str;
 
-    fn of_word(word: &str) -> Option<Self>;
+    fn from_word(word: &str) -> Option<Self>;
 }
 
 macro_rules! words {
@@ -28,7 +28,7 @@ macro_rules! words {
                 }
             }
 
-            fn of_word(word: &str) -> Option<Self> {
+            fn from_word(word: &str) -> Option<Self> {
                 match word {
                     $($word => Some(Self::$variant),)*
                     _ => None,
@@ -54,8 +54,11 @@ impl PolicyEnum for ExportDestination {
         }
     }
 
-    fn of_word(word: &str) -> Option<Self> {
-        ExportSurface::of_word(word).map(Self::Surface).or((word == ASSISTANT).then_some(Self::Assistant))
+    fn from_word(word: &str) -> Option<Self> {
+        if word == ASSISTANT {
+            return Some(Self::Assistant);
+        }
+        ExportSurface::from_word(word).map(Self::Surface)
     }
 }
 
@@ -107,6 +110,6 @@ impl Sector {
 
     /// Parses a sector name.
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::of_word(name)
+        Self::from_word(name)
     }
 }

@@ -36,13 +36,15 @@ impl ReleaseAudit {
 
     /// The rules that require a second person's approval.
     pub fn second_person_rules(&self, engine: &Engine) -> Vec<Arc<Rule>> {
-        let named: BTreeSet<&String> = self.released_with_second_person().flat_map(|answer| &answer.rules).collect();
-        let wants = |id: &&String| engine.obligation(id) == Some(Obligation::SecondPerson);
-        named.into_iter().filter(wants).filter_map(|id| engine.rule(id).cloned()).collect()
+        let rule_ids: BTreeSet<&String> = self.released_with_second_person().flat_map(|answer| &answer.rules).collect();
+        let requires_approval = |id: &&String| engine.obligation(id) == Some(Obligation::SecondPerson);
+        rule_ids.into_iter().filter(requires_approval).filter_map(|id| engine.rule(id).cloned()).collect()
     }
 
     fn released_with_second_person(&self) -> impl Iterator<Item = &RecordedDecision> {
-        let released = move |at| self.released_classes(at).into_iter().filter_map(move |class| self.answer(class, at));
+        let released = move |recipient| {
+            self.released_classes(recipient).into_iter().filter_map(move |class| self.answer(class, recipient))
+        };
         let answers = (0..self.recipients.len()).flat_map(released);
         answers.filter(|answer| answer.obligations.contains(&Obligation::SecondPerson))
     }
@@ -55,12 +57,14 @@ impl ReleaseAudit {
         let Some(approval) = &self.approval else {
             return if self.needs_second_person() { Err(ApprovalError::Missing) } else { Ok(()) };
         };
+
         if self.plan_digest(&approval.roster, &approval.content) != approval.plan {
             return Err(ApprovalError::OtherPlan);
         }
         if !approval.approvers.is_sorted_by(|a, b| a.user < b.user) {
             return Err(ApprovalError::Order);
         }
+
         let has_second = approval.approvers.iter().any(|approver| approver.user != approval.publisher);
         if self.needs_second_person() && !has_second { Err(ApprovalError::SamePerson) } else { Ok(()) }
     }

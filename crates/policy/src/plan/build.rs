@@ -32,6 +32,7 @@ pub fn plan_release_in(
     if let Some(hub) = addressing.to.iter().find(|hub| !recipients.contains_key(hub)) {
         return Err(PlanError::UnknownHub(*hub));
     }
+
     let units = planned_units(object)?;
     let situation = situation(object, addressing, origin);
     let audit = table::decide(schema, engine, object, &units, &recipients, addressing, situation)?;
@@ -58,8 +59,11 @@ pub(super) fn plan_of(
 ) -> Result<ReleasePlan, PlanError> {
     let views = views(&audit, &units);
     views.iter().try_for_each(|view| view.marking.check_limits()).map_err(PlanError::Marking)?;
+
     let mut hubs = audit.hub_plans(engine, domain);
-    hubs.iter_mut().for_each(|plan| plan.view = views.iter().position(|view| view.hubs.contains(&plan.hub)));
+    for plan in &mut hubs {
+        plan.view = views.iter().position(|view| view.hubs.contains(&plan.hub));
+    }
     Ok(ReleasePlan { object: audit.object, version: audit.version, units, views, hubs, audit })
 }
 
@@ -69,6 +73,7 @@ fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
         Some(container) if container.kind == UnitKind::Container => {}
         _ => return Err(PlanError::NoContainer),
     }
+
     let planned = object.units.iter().map(|unit| PlannedUnit {
         kind: unit.kind,
         type_name: unit.type_name.as_str().into(),
@@ -94,30 +99,37 @@ fn views(audit: &ReleaseAudit, units: &[PlannedUnit]) -> Vec<PlannedView> {
     views
 }
 
+/// Builds the view (the subset of an object's units) that `hubs` receive. `classes` maps each marking class that is
+/// released to them to its obligations.
 fn view(
     audit: &ReleaseAudit,
     units: &[PlannedUnit],
     classes: &BTreeMap<u32, BTreeSet<Obligation>>,
     hubs: Vec<HubId>,
 ) -> PlannedView {
-    let members = (0u32..).zip(audit.unit_classes()).filter(|(_, class)| classes.contains_key(class));
     let mut indices = Vec::new();
     let mut obligations = BTreeMap::<u32, BTreeSet<Obligation>>::new();
-    // Merge all distinct markings: units of one class can differ in details that rules ignore, such as an explicit role.
     let mut markings = BTreeSet::new();
-    for ((index, class), unit) in members.map(|m| (m, units.get(m.0 as usize))) {
+    for (index, class) in (0u32..).zip(audit.unit_classes()) {
+        let Some(class_obligations) = classes.get(&class) else { continue };
         indices.push(index);
-        markings.extend(unit.map(|unit| &unit.marking));
-        if let Some(duties) = classes.get(&class).filter(|duties| !duties.is_empty()) {
-            obligations.insert(index, duties.clone());
+        if !class_obligations.is_empty() {
+            obligations.insert(index, class_obligations.clone());
+        }
+        // Units of one class can differ in details that rules ignore, so each unit's own marking counts.
+        if let Some(unit) = units.get(index as usize) {
+            markings.insert(&unit.marking);
         }
     }
+
     // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
-    if obligations.values().any(|duties| duties.contains(&Obligation::StripAttribution)) {
+    if obligations.values().any(|unit_obligations| unit_obligations.contains(&Obligation::StripAttribution)) {
         for unit in &indices {
             obligations.entry(*unit).or_default().insert(Obligation::StripAttribution);
         }
     }
+
+    // The view is handled as strictly as its strictest unit.
     let marking = markings.into_iter().cloned().reduce(|a, b| a.merge(&b)).unwrap_or_else(|| Marking::new(Tlp::Red));
     let relay = classes.keys().filter_map(|class| audit.relay.get(*class as usize)).min().copied();
     let carriage = if marking.tlp == Tlp::Red { DeliveryMode::Direct } else { DeliveryMode::Audience };

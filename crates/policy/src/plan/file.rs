@@ -128,8 +128,8 @@ impl PlanFile {
 
     /// The number of unit and hub pairs in the plan. Check it before expanding the plan: a short file can describe billions.
     pub fn answers(&self) -> u64 {
-        let of = |table: &ReleaseAudit| table.unit_count().saturating_mul(table.recipients.len() as u64);
-        self.objects.iter().map(|object| of(&object.table)).fold(0, u64::saturating_add)
+        let count_pairs = |table: &ReleaseAudit| table.unit_count().saturating_mul(table.recipients.len() as u64);
+        self.objects.iter().map(|object| count_pairs(&object.table)).fold(0, u64::saturating_add)
     }
 
     /// Digest of the whole file, by which people and the control API name it.
@@ -158,19 +158,21 @@ impl PlannedObject {
     /// Fails with the most significant difference if the plan is out of date.
     pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), StalePlanError> {
         let (names, names_of_units) = names(now);
-        let then = &self.table;
+        let saved = &self.table;
         let table = now.audit.timeless();
+
         if content(native, &self.blinding, &names, &names_of_units) != self.content {
             return Err(StalePlanError::Document);
         }
-        if (&then.bundles, then.schema, &then.engine) != (&table.bundles, table.schema, &table.engine) {
+        if (&saved.bundles, saved.schema, &saved.engine) != (&table.bundles, table.schema, &table.engine) {
             return Err(StalePlanError::Policy);
         }
-        let hubs = different(&then.recipients, &table.recipients);
+
+        let hubs = different(&saved.recipients, &table.recipients);
         if !hubs.is_empty() {
             return Err(StalePlanError::Hubs(hubs));
         }
-        if *then == table { Ok(()) } else { Err(StalePlanError::Decisions) }
+        if *saved == table { Ok(()) } else { Err(StalePlanError::Decisions) }
     }
 
     /// Builds the approval to store in the release record.
@@ -188,6 +190,7 @@ impl PlannedObject {
         if self.overrides.is_some_and(|overrides| overrides.user.is_some()) {
             return fault("it contains a publisher's user id, which a dry run never records");
         }
+
         let count: u64 = self.names_of_units.iter().map(|run| u64::from(run.count)).sum();
         let is_named = |run: &UnitRun| (run.class as usize) < self.names.len();
         if count != self.table.unit_count() || !self.names_of_units.iter().all(is_named) {
@@ -225,7 +228,7 @@ pub enum StalePlanError {
     #[error("the policy in force changed since the plan was made")]
     Policy,
     /// The hubs of these countries changed in status, roles or groups.
-    #[error("hubs, their status or their groups changed since the plan was made: {}", list(.0))]
+    #[error("hubs, their status or their groups changed since the plan was made: {}", format_countries(.0))]
     Hubs(BTreeSet<Country>),
     /// The same rules and hubs now give different decisions.
     #[error(
@@ -237,7 +240,7 @@ pub enum StalePlanError {
     Roster,
 }
 
-fn list(countries: &BTreeSet<Country>) -> String {
+fn format_countries(countries: &BTreeSet<Country>) -> String {
     countries.iter().map(Country::as_str).collect::<Vec<_>>().join(", ")
 }
 

@@ -13,8 +13,11 @@ use crate::input::DecisionInput;
 use crate::release::{RecordedDecision, ReleaseAudit};
 
 impl ReleasePlan {
-    /// Decides again with `context.history` set, for `hubs` alone, and only on the units of the `earlier` release of this version
-    /// that are eligible under `scope`. The plan must have the addressing of that release.
+    /// Turns this plan into a history release, which gives an already published version to `hubs` that joined
+    /// later.
+    ///
+    /// Policy decides again with `context.history` set, and only on the units of the `earlier` release that are
+    /// eligible under `scope`. The plan must have the addressing of that release.
     ///
     /// # Errors
     /// Fails if a view's marking exceeds its size limits.
@@ -25,22 +28,16 @@ impl ReleasePlan {
         scope: &HistoryScope,
         hubs: &BTreeSet<HubId>,
     ) -> Result<Self, PlanError> {
-        let Self { mut audit, units, hubs: rows, .. } = self;
+        let Self { mut audit, units, hubs: hub_plans, .. } = self;
         HISTORY_ENGINE_VERSION.clone_into(&mut audit.engine);
-        let eligible = scope.eligible_classes(earlier);
-        let mut classes = scope.covered_classes(&audit);
-        // Compare by unit, because newer detectors may classify the same units differently.
-        let mut earlier_classes = earlier.unit_classes();
-        for class in audit.unit_classes() {
-            if earlier_classes.next().is_none_or(|earlier| !eligible.contains(&earlier)) {
-                classes.remove(&class);
-            }
-        }
+        let granted_classes = find_granted_classes(&audit, earlier, scope);
+
+        // The table needs a decision for every class and recipient. All that the grant does not cover is denied.
         let context = audit.context();
         let mut decisions = Vec::with_capacity(audit.decisions.len());
-        for (number, class) in (0u32..).zip(&audit.classes) {
+        for (index, class) in (0u32..).zip(&audit.classes) {
             for recipient in &audit.recipients {
-                if classes.contains(&number) && hubs.contains(&recipient.hub) && !recipient.named {
+                if granted_classes.contains(&index) && hubs.contains(&recipient.hub) && !recipient.named {
                     let input = DecisionInput::release(class.clone(), recipient.clone(), context.clone());
                     decisions.push(RecordedDecision::from(engine.decide(&input).as_ref()));
                 } else {
@@ -48,11 +45,32 @@ impl ReleasePlan {
                 }
             }
         }
+
         (audit.answers, audit.decisions) = number_distinct(decisions.into_iter());
         audit.relay = audit.classes.iter().map(|class| engine.relay(class, &context)).collect();
-        let domain = |hub: &HubId| rows.iter().find(|row| row.hub == *hub).map(|row| row.domain.clone());
-        plan_of(engine, audit, units, &|hub| domain(hub).unwrap_or_default())
+
+        let find_domain = |hub: &HubId| match hub_plans.iter().find(|plan| plan.hub == *hub) {
+            Some(plan) => plan.domain.clone(),
+            None => String::new(),
+        };
+        plan_of(engine, audit, units, &find_domain)
     }
+}
+
+/// The classes of `audit` that `scope` covers, and all of whose units were eligible in the `earlier` release.
+fn find_granted_classes(audit: &ReleaseAudit, earlier: &ReleaseAudit, scope: &HistoryScope) -> BTreeSet<u32> {
+    let eligible = scope.eligible_classes(earlier);
+    let mut granted = scope.covered_classes(audit);
+
+    // Compare by unit, because newer detectors may classify the same units differently.
+    let mut earlier_classes = earlier.unit_classes();
+    for class in audit.unit_classes() {
+        let was_eligible = earlier_classes.next().is_some_and(|earlier_class| eligible.contains(&earlier_class));
+        if !was_eligible {
+            granted.remove(&class);
+        }
+    }
+    granted
 }
 
 #[cfg(test)]

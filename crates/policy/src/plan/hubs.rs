@@ -13,14 +13,18 @@ use crate::release::ReleaseAudit;
 impl ReleaseAudit {
     /// One row per recipient, sorted by hub id. `engine` supplies the rules' descriptions, and `domain` the hubs' names.
     pub fn hub_plans(&self, engine: &Engine, domain: &dyn Fn(&HubId) -> String) -> Vec<HubPlan> {
-        let mut fates = BTreeMap::new();
-        let plans = self.recipients.iter().enumerate().map(|(at, recipient)| {
-            let answers: Vec<_> = (0..self.classes.len() as u32).map(|class| self.answer(class, at)).collect();
-            let (released, held) = fates.entry(answers).or_insert_with(|| self.fate(engine, at)).clone();
+        // Hubs with the same decisions share their lists, which can be long.
+        let mut lists_by_decisions = BTreeMap::new();
+        let mut plans = Vec::with_capacity(self.recipients.len());
+        for (index, recipient) in self.recipients.iter().enumerate() {
+            let decisions: Vec<_> = (0..self.classes.len() as u32).map(|class| self.answer(class, index)).collect();
+            let (released, held) =
+                lists_by_decisions.entry(decisions).or_insert_with(|| self.fate(engine, index)).clone();
+
             let hub = recipient.hub;
-            HubPlan { hub, country: recipient.country, domain: domain(&hub), released, held, view: None }
-        });
-        plans.collect()
+            plans.push(HubPlan { hub, country: recipient.country, domain: domain(&hub), released, held, view: None });
+        }
+        plans
     }
 
     /// A recipient's released and withheld units. Depends only on its decisions, so the result can be shared.

@@ -1,7 +1,6 @@
 //! Builds a release plan's decision table: one policy decision per marking class and recipient.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use cresset_protocol::ids::{GroupId, HubId};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
@@ -15,6 +14,9 @@ use crate::engine::{ENGINE_VERSION, Engine};
 use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass};
 use crate::release::{RecordedDecision, ReleaseAudit, ReleaseError, UnitRun};
 
+/// Asks the policy whether each recipient may have each part of an object, and records the decisions for auditors.
+///
+/// Units that look the same to policy form one marking class, which is decided once.
 pub(super) fn decide(
     schema: &dyn Schema,
     engine: &Engine,
@@ -24,36 +26,25 @@ pub(super) fn decide(
     addressing: &Addressing,
     situation: DecisionContext,
 ) -> Result<ReleaseAudit, PlanError> {
-    let victims = Victims::of_in(schema, &object.units);
-    // Deduplicate: even a million units have only a few marking classes.
-    let mut distinct: BTreeMap<MarkingClass, usize> = BTreeMap::new();
-    let of_units: Vec<usize> = units
-        .iter()
-        .zip(object.units.iter())
-        .map(|(planned, unit)| {
-            let class = MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims);
-            let next = distinct.len();
-            *distinct.entry(class).or_insert(next)
-        })
-        .collect();
-    let exercise = distinct.iter().any(|(class, first)| *first == 0 && class.exercise);
+    let unit_classes = UnitClasses::classify(schema, object, units);
+    let situation = DecisionContext { exercise: unit_classes.is_exercise(), ..situation };
+
     // Sort the classes by their canonical encoding, as the release record requires.
-    let classes: BTreeMap<Vec<u8>, &MarkingClass> = distinct.keys().map(|class| (class.to_bytes(), class)).collect();
-    let mut numbers = vec![0u32; distinct.len()];
-    for (class, number) in classes.values().zip(0u32..) {
-        if let Some(of_class) = distinct.get(*class).and_then(|first| numbers.get_mut(*first)) {
-            *of_class = number;
-        }
-    }
-    let situation = DecisionContext { exercise, ..situation };
+    let classes: BTreeMap<Vec<u8>, &MarkingClass> =
+        unit_classes.numbers.keys().map(|class| (class.to_bytes(), class)).collect();
     let principals = principals(recipients, addressing, &classes);
     check_size(&classes, &principals)?;
-    let ask = |class: &MarkingClass, hub: &HubPrincipal| {
-        engine.decide(&DecisionInput::release(class.clone(), hub.clone(), situation.clone()))
-    };
-    let decisions: Vec<Arc<Decision>> =
-        classes.values().flat_map(|class| principals.iter().map(|hub| ask(class, hub))).collect();
+
+    let mut decisions = Vec::new();
+    for &class in classes.values() {
+        for hub in &principals {
+            let input = DecisionInput::release(class.clone(), hub.clone(), situation.clone());
+            decisions.push(engine.decide(&input));
+        }
+    }
     let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
+
+    // The record stores each distinct decision once, and refers to it by index.
     let (answers, indices) =
         number_distinct(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())));
     let audit = ReleaseAudit {
@@ -63,7 +54,7 @@ pub(super) fn decide(
         object: object.uuid,
         version: object.version,
         named: addressing.to.clone(),
-        units: runs(of_units.iter().filter_map(|class| numbers.get(*class).copied())),
+        units: unit_classes.to_runs(&classes),
         classes: classes.into_values().cloned().collect(),
         situation,
         recipients: principals,
@@ -73,14 +64,59 @@ pub(super) fn decide(
         approval: None,
         detectors: DETECTORS_VERSION.to_owned(),
     };
-    audit.check().and_then(|()| audit.to_bytes()).map_err(PlanError::TooLarge)?;
+
+    // Refuse a plan now if its record could not be logged later.
+    audit.check().map_err(PlanError::TooLarge)?;
+    audit.to_bytes().map_err(PlanError::TooLarge)?;
     Ok(audit)
+}
+
+/// The marking class of each unit of an object, deduplicated: even a million units have only a few classes.
+struct UnitClasses {
+    /// The distinct classes, numbered in order of first use.
+    numbers: BTreeMap<MarkingClass, usize>,
+    /// The number of each unit's class, in document order.
+    by_unit: Vec<usize>,
+}
+
+impl UnitClasses {
+    fn classify(schema: &dyn Schema, object: &CtiObject, units: &[PlannedUnit]) -> Self {
+        let victims = Victims::of_in(schema, &object.units);
+
+        let mut numbers = BTreeMap::new();
+        let mut by_unit = Vec::with_capacity(units.len());
+        for (planned, unit) in units.iter().zip(object.units.iter()) {
+            let class = MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims);
+            let next_number = numbers.len();
+            by_unit.push(*numbers.entry(class).or_insert(next_number));
+        }
+        Self { numbers, by_unit }
+    }
+
+    /// Whether the first unit, the container, marks the whole object as exercise data.
+    fn is_exercise(&self) -> bool {
+        self.numbers.iter().any(|(class, number)| *number == 0 && class.exercise)
+    }
+
+    /// Run-length encodes each unit's class as its position in `sorted`.
+    fn to_runs(&self, sorted: &BTreeMap<Vec<u8>, &MarkingClass>) -> Vec<UnitRun> {
+        let mut positions = vec![0u32; self.numbers.len()];
+        for (position, &class) in (0u32..).zip(sorted.values()) {
+            if let Some(number) = self.numbers.get(class)
+                && let Some(slot) = positions.get_mut(*number)
+            {
+                *slot = position;
+            }
+        }
+
+        runs(self.by_unit.iter().filter_map(|number| positions.get(*number).copied()))
+    }
 }
 
 /// Fails early if the table cannot fit in a record, counting each class's encoding and one byte per decision.
 fn check_size(classes: &BTreeMap<Vec<u8>, &MarkingClass>, principals: &[HubPrincipal]) -> Result<(), PlanError> {
-    let of_classes: usize = classes.keys().map(Vec::len).sum();
-    let len = of_classes + classes.len() * principals.len();
+    let class_bytes: usize = classes.keys().map(Vec::len).sum();
+    let len = class_bytes + classes.len() * principals.len();
     if len > RELEASE_AUDIT_BYTES_MAX { Err(PlanError::TooLarge(ReleaseError::TooLarge { len })) } else { Ok(()) }
 }
 
@@ -92,6 +128,7 @@ fn principals(
 ) -> Vec<HubPrincipal> {
     let marked = classes.values().flat_map(|class| class.groups.iter().flatten());
     let relevant: BTreeSet<GroupId> = addressing.groups.iter().chain(marked).copied().collect();
+
     let principal = |recipient: &&Recipient| HubPrincipal {
         hub: recipient.hub,
         country: recipient.country,

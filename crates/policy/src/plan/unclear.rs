@@ -22,28 +22,37 @@ impl ReleasePlan {
     /// The units that a review could release, listed under each rule that holds them. Excludes units that some hub already gets,
     /// and units that other rules deny to every hub.
     pub fn unclear(&self) -> Vec<UnitsAwaitingReview> {
-        let mut is_settled = vec![false; self.units.len()];
-        let mut settle =
-            |unit: u32| is_settled.get_mut(unit as usize).is_some_and(|done| !std::mem::replace(done, true));
+        // Each unit is listed for one hub at most, and not at all if any hub receives it.
+        let mut skip = vec![false; self.units.len()];
         for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
-            settle(*unit);
+            if let Some(is_skipped) = skip.get_mut(*unit as usize) {
+                *is_skipped = true;
+            }
         }
-        let mut unclear: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
+
+        let mut by_rule: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
+            let Some(unit) = self.units.get(held.unit as usize) else { continue };
+            let Some(is_skipped) = skip.get_mut(held.unit as usize) else { continue };
+
             // An unreadable label is treated as TLP:RED only pending review, so the TLP:RED rule is not a final denial here.
-            let is_unread = self.units.get(held.unit as usize).is_some_and(|unit| unit.marking.held.is_some());
-            let rules = held.rules.iter().filter(|rule| !(is_unread && rule.id == RED));
-            if !rules.clone().all(|rule| asks(rule)) || !settle(held.unit) {
+            let is_pending_review = unit.marking.held.is_some();
+            let rules = held.rules.iter().filter(|rule| !(is_pending_review && rule.id == RED));
+            if *is_skipped || !rules.clone().all(|rule| asks(rule)) {
                 continue;
             }
+
+            *is_skipped = true;
             for rule in rules {
-                let empty = || UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() };
-                unclear.entry((rule.rank, &rule.id)).or_insert_with(empty).units.push(held.unit);
+                let new_group = || UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() };
+                by_rule.entry((rule.rank, &rule.id)).or_insert_with(new_group).units.push(held.unit);
             }
         }
-        let mut unclear: Vec<UnitsAwaitingReview> = unclear.into_values().collect();
-        unclear.iter_mut().for_each(|one| one.units.sort_unstable());
-        unclear
+
+        for group in by_rule.values_mut() {
+            group.units.sort_unstable();
+        }
+        by_rule.into_values().collect()
     }
 }
 

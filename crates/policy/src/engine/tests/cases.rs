@@ -45,7 +45,7 @@ pub(super) fn case(seed: u64) -> DecisionInput {
         country: dice.country(),
         jurisdiction: dice.country(),
         status: status[dice.below(12).min(3) as usize],
-        roles: BTreeSet::from(["auditor".to_owned()]).into_iter().filter(|_| dice.below(4) == 0).collect(),
+        roles: if dice.below(4) == 0 { BTreeSet::from(["auditor".to_owned()]) } else { BTreeSet::new() },
         groups: dice.groups(),
         named: dice.below(2) == 0,
         pq: PqCustody::Token,

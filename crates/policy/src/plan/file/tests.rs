@@ -111,5 +111,6 @@ fn overrides_travel_as_an_extension_of_record_and_plan() {
     (file.objects[0].overrides, file.media_type) = (Some(overrides), Some("application/example".to_owned()));
     assert_eq!(PlanFile::from_bytes(&file.to_bytes().unwrap()).unwrap(), file);
     file.objects[0].overrides = Some(Overrides { user: Some(1_001), ..overrides });
-    assert!(PlanFile::from_bytes(&file.to_bytes().unwrap()).is_err());
+    let error = PlanFile::from_bytes(&file.to_bytes().unwrap()).unwrap_err();
+    assert!(matches!(error, PlanFileError::Inconsistent(reason) if reason.contains("user id")));
 }
