@@ -24,7 +24,7 @@ use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnv
 use crate::catalog::{ownership, superseded};
 use crate::policy::principal_of;
 use crate::publish::redaction::has_value;
-use crate::review::not_taken::NotAcceptedReason;
+use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::{sightings, withdrawal};
 

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::catalog::{audiences, history, partner_rosters};
 use crate::review::CASES_PER_LOG_MAX;
-use crate::review::not_taken::NotAcceptedReason;
+use crate::review::not_accepted::NotAcceptedReason;
 use crate::{review, sightings};
 
 impl<'a> IngestBatch<'a> {

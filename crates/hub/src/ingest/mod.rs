@@ -14,7 +14,7 @@ mod open;
 mod origin;
 mod patch;
 mod payload;
-mod slice;
+mod receive;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -39,7 +39,7 @@ use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::policy::PolicyService;
 use crate::review::ReviewQueue;
-use crate::review::not_taken::NotAcceptedCounts;
+use crate::review::not_accepted::NotAcceptedCounts;
 use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
 use crate::withdrawal::Withdrawals;
@@ -53,7 +53,7 @@ pub use inbox::entries;
 pub(crate) use inbox::{ENVELOPE_BYTES_MAX, wake_missing, wanted, work_off};
 pub(crate) use open::is_held;
 pub(crate) use patch::OpenedPatch;
-pub(crate) use slice::take_all;
+pub(crate) use receive::take_all;
 pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
 pub use waiting::{PatchFailure, WaitingPatch};
 

@@ -2,7 +2,7 @@
 
 mod answer;
 mod local_case;
-pub mod not_taken;
+pub mod not_accepted;
 mod own;
 pub mod quality;
 mod remembered;
@@ -20,7 +20,7 @@ use minicbor::{Decode, Encode};
 
 use crate::config::ReviewConfig;
 use crate::log::LocalLog;
-use crate::review::not_taken::NotAcceptedReason;
+use crate::review::not_accepted::NotAcceptedReason;
 
 pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, answer, open_signs};
 pub use local_case::LocalReviewCase;

@@ -6,7 +6,7 @@ use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
 use super::key::KeyedDigest;
-use super::needle::ValueSpelling;
+use super::matcher::ValueSpelling;
 
 /// The suppression entry for one value, or for one version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

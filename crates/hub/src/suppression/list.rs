@@ -8,7 +8,7 @@ use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::entry::{SuppressedContent, SuppressionEntry, WithdrawnVersionDigests};
 use super::key::{KeyedDigest, SuppressionKey};
-use super::needle::SubjectValueMatcher;
+use super::matcher::SubjectValueMatcher;
 
 /// Digests of withdrawn versions that are kept: some 130 MB of memory, or a million indicators.
 const DIGESTS_MAX: usize = 4_000_000;

@@ -9,7 +9,7 @@ mod entry;
 mod journal;
 mod key;
 mod list;
-mod needle;
+mod matcher;
 mod screening;
 mod withdrawn;
 
@@ -32,7 +32,7 @@ use crate::log::LocalLog;
 
 pub use backup::{copy_to_backups, learn_from_backups};
 pub(crate) use key::SuppressionKey;
-pub use needle::SubjectValueMatcher;
+pub use matcher::SubjectValueMatcher;
 pub(crate) use screening::ScreeningContext;
 pub use screening::{SuppressionCause, SuppressionMatch, SuppressionScreener};
 pub(crate) use withdrawn::pending_rows;
@@ -105,7 +105,7 @@ impl SuppressionService {
     }
 
     pub(crate) fn suppress_value(&self, value: &str, is_erased: bool) -> Result<(), ServiceError> {
-        let spellings = needle::spellings(&self.key, value)?;
+        let spellings = matcher::spellings(&self.key, value)?;
         let Some(name) = spellings.first().map(|canonical| name_of_value(canonical.digest)) else { return Ok(()) };
         let content =
             if is_erased { SuppressedContent::Erased(spellings) } else { SuppressedContent::Corrected(spellings) };
@@ -121,7 +121,7 @@ impl SuppressionService {
 
     /// Lets an erased or corrected value be published again; `false` if it is not on the list.
     pub fn allow_value(&self, value: &str) -> Result<bool, ServiceError> {
-        let spellings = needle::spellings(&self.key, value)?;
+        let spellings = matcher::spellings(&self.key, value)?;
         let Some(canonical) = spellings.first() else { return Ok(false) };
         Ok(self.allow(&name_of_value(canonical.digest))?)
     }

@@ -15,7 +15,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::class::is_stronger_class;
 use super::follow::LoggedWithdrawal;
-use super::mass::RecentWithdrawals;
+use super::mass_limit::RecentWithdrawals;
 use super::{Class, WithdrawalCase, Withdrawals};
 use crate::catalog::superseded;
 use crate::{review, suppression};

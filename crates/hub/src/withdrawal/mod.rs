@@ -18,9 +18,10 @@ mod follow;
 mod imported;
 mod journaled;
 mod legal_hold;
-mod mass;
+mod mass_limit;
 mod order;
 mod outdated;
+mod pending_supersessions;
 mod rebuilt;
 mod rebuilt_inputs;
 mod record;
@@ -31,7 +32,6 @@ mod suppress;
 pub(crate) mod tests;
 mod too_wide;
 mod undelivered;
-mod unfinished;
 mod unshared;
 
 use std::sync::Arc;
@@ -55,10 +55,10 @@ pub(crate) use imported::drop_reimported_copies;
 pub(crate) use journaled::finish_unapplied;
 pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
+pub(crate) use pending_supersessions::finish_supersessions;
 pub use record::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
 pub use too_wide::withdraw_too_wide;
 pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
-pub(crate) use unfinished::finish_supersessions;
 
 /// Withdraws, hides and destroys objects. Every method blocks.
 pub struct Withdrawals {

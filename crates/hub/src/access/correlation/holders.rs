@@ -10,7 +10,7 @@ use cresset_interop::observable::Observable;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::signature::{FeatureFingerprint, FeatureKey};
+use super::fingerprint::{FeatureFingerprint, FeatureKey};
 use crate::access::handle::ObjectHandle;
 use crate::access::list::VisibleObject;
 use crate::access::open::AuthorisedView;

@@ -3,11 +3,11 @@
 //! Indicators relate most strongly, unless they are benign or common. Then come the actors, campaigns and malware that both objects
 //! are about, and then vulnerabilities and file names. Techniques only break ties. Citations and catalogues relate nothing.
 
+mod fingerprint;
 mod holders;
 mod names;
 mod rank;
 mod selection;
-mod signature;
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -19,6 +19,8 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
+pub use self::fingerprint::ObjectNames;
+use self::fingerprint::{FeatureFingerprint, FeatureKey};
 pub use self::holders::COMMON_ABOVE;
 use self::holders::{FeatureHolder, FeatureHolders};
 use self::names::NameHolders;
@@ -26,8 +28,6 @@ pub use self::names::{EntityTerms, NameMatch};
 use self::rank::Overlap;
 pub use self::selection::FEATURES_MAX;
 use self::selection::FeatureSelection;
-pub use self::signature::ObjectNames;
-use self::signature::{FeatureFingerprint, FeatureKey};
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;

@@ -8,8 +8,8 @@ use cresset_interop::feature::ObjectFeature;
 use cresset_interop::topic::Topic;
 use cresset_provenance::StoreError;
 
+use super::fingerprint::{FeatureFingerprint, FeatureKey};
 use super::holders::FeatureHolder;
-use super::signature::{FeatureFingerprint, FeatureKey};
 use crate::access::handle::ObjectHandle;
 use crate::access::reader::Reader;
 use crate::catalog::{Query, SearchTerm, TimelineQuery};

@@ -6,9 +6,9 @@ use cresset_interop::benign::Guard;
 use cresset_interop::observable::{Observable, in_text};
 use cresset_interop::topic::TopicKind;
 
+use super::fingerprint::FeatureFingerprint;
 use super::holders::COMMON_ABOVE;
 use super::names::NameMatch;
-use super::signature::FeatureFingerprint;
 
 /// The kinds of name, with their weights.
 const NAME_KINDS: [(TopicKind, f64); 3] =

@@ -7,7 +7,7 @@ use cresset_interop::feature::ObjectFeature;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, TopicKind};
 
-use super::signature::FeatureKey;
+use super::fingerprint::FeatureKey;
 
 /// Maximum number of values that are looked up per object, and of techniques that are compared.
 pub const FEATURES_MAX: usize = 1_000;

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::*;
 use crate::catalog::ownership::{Owner, release_table};
 use crate::imports::ImportOutcome::{Older, OtherOwner, Published, Refused, StaysHere, Unchanged};
-use crate::review::not_taken::NotAcceptedReason;
+use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{self, ReviewQueueCase};
 
 #[tokio::test(flavor = "multi_thread")]

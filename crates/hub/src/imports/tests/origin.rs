@@ -7,7 +7,7 @@ use super::*;
 use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal};
 use crate::catalog::ownership::release_table;
 use crate::imports::ImportOutcome::StaysHere;
-use crate::review::not_taken::NotAcceptedReason;
+use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{self, ReviewQueueCase};
 use crate::startup::fixture::replicate_since;
 

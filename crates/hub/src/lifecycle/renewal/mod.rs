@@ -9,11 +9,11 @@ pub mod desk_client;
 mod desk_probe;
 mod epoch;
 mod error;
-mod former;
+mod expired_keys;
 pub(crate) mod issuing_service;
 pub mod listing;
+mod replaced_keys;
 pub mod request;
-mod retire;
 mod state;
 pub mod supplement;
 mod validity;
@@ -34,7 +34,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 /// ones.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.changes();
-    let mut cleaner = retire::ExpiredKeyCleaner::default();
+    let mut cleaner = expired_keys::ExpiredKeyCleaner::default();
     let mut applied_roster = None;
 
     loop {

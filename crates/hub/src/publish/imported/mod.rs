@@ -3,8 +3,8 @@
 //!
 //! The entry point is `ImportService` in `src/imports/mod.rs`, which also documents the caller's duties.
 
+mod filter;
 mod foreign;
-mod sift;
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::order::PublishParameters;
 use crate::parallel;
 
 pub(crate) use super::ForeignView;
+pub(crate) use filter::ImportRejection;
+pub use filter::ImportSource;
 pub(crate) use foreign::includes;
-pub(crate) use sift::ImportRejection;
-pub use sift::ImportSource;
 
 /// The result of importing an object. The messages contain none of its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) fn sift_all(
     source: &ImportSource<'_>,
     objects: Vec<TransferredObject>,
 ) -> Result<Vec<Result<ForeignView, ImportRejection>>, PublishError> {
-    let filter = sift::ImportFilter::new(service, source)?;
+    let filter = filter::ImportFilter::new(service, source)?;
     Ok(parallel::PUBLISH.map(objects, |object| filter.sift(object)))
 }
 

@@ -4,7 +4,7 @@ use cresset_interop::{Warning, stix};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::follow;
+use super::propagate;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::related::rows;
@@ -44,6 +44,6 @@ impl MarkingAnswers {
 
     /// Publishes the documents that were waiting for these answers, except `answered`. Blocks.
     pub fn release_waiting(&self, service: &Publisher, answered: &ObjectUuid) -> Result<(), ServiceError> {
-        self.0.iter().try_for_each(|(definition, _)| follow::after_answer(service, *definition, answered))
+        self.0.iter().try_for_each(|(definition, _)| propagate::after_answer(service, *definition, answered))
     }
 }

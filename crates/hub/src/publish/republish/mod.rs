@@ -1,9 +1,9 @@
 //! Publishes stored STIX documents again when their markings change. [`related`](super::related) works out the markings.
 
 mod answers;
-mod follow;
+mod propagate;
 mod reassess;
 
 pub use answers::MarkingAnswers;
-pub(super) use follow::after_release;
-pub(crate) use follow::run;
+pub(super) use propagate::after_release;
+pub(crate) use propagate::run;

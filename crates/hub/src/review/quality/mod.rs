@@ -1,9 +1,9 @@
 //! Quality checks before a release: likely false positives, and missing fields.
 
-mod demands;
 mod indicator;
 mod lists;
 pub mod report;
+mod requirements;
 
 use cresset_interop::benign::Guard;
 use cresset_interop::observable::values_in;

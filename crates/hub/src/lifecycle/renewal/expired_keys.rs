@@ -12,7 +12,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::StoreError;
 
 use super::RenewalError;
-use super::former::ReplacedKeyCleaner;
+use super::replaced_keys::ReplacedKeyCleaner;
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
