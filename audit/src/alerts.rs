@@ -69,6 +69,13 @@ struct LoggedAlertStep {
     release: Option<RecentRelease>,
 }
 
+impl LoggedAlertStep {
+    /// Returns the time of the step's release if the bundle has it, and otherwise that of its own leaf.
+    fn effective_time(&self) -> u64 {
+        self.release.map_or(self.time, |release| release.time)
+    }
+}
+
 #[derive(Clone, Copy)]
 struct RecentRelease {
     object: (ObjectUuid, ObjectVersion),
@@ -93,13 +100,19 @@ impl AlertRecords {
             self.omitted += 1;
             return;
         };
+
         if self.steps.len() == STEPS_MAX {
             self.steps.pop_front();
             self.omitted += 1;
         }
+
         let object = (share.warning.unwrap_or(share.alert), share.version);
-        let find = || self.releases.iter().rev().find(|release| release.object == object).copied();
-        let release = (share.step <= AlertStep::Cleared).then(find).flatten();
+        // Only sending, updating and clearing publish an object, so only those steps have a release.
+        let release = if share.step <= AlertStep::Cleared {
+            self.releases.iter().rev().find(|release| release.object == object).copied()
+        } else {
+            None
+        };
         self.steps.push_back(LoggedAlertStep { share, index, time, release });
     }
 
@@ -118,8 +131,11 @@ impl AlertReport {
         let mut steps_omitted = 0;
         for (hub, records) in logs {
             steps_omitted += records.omitted;
-            records.steps.iter().for_each(|step| alerts.entry(step.share.alert).or_default().push((hub, step)));
+            for step in &records.steps {
+                alerts.entry(step.share.alert).or_default().push((hub, step));
+            }
         }
+
         let mut timelines: Vec<AlertTimeline> =
             alerts.into_iter().map(|(id, steps)| timeline(id, steps, &names)).collect();
         timelines.sort_by_key(|timeline| timeline.steps.first().map(|step| step.time));
@@ -140,29 +156,42 @@ pub(crate) fn elapsed(seconds: u64) -> String {
     }
 }
 
+/// Builds the timeline of one alert from the steps that all hubs logged for it.
 fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &LoggedAlertStep)>, names: &HubNameTable) -> AlertTimeline {
-    let time = |step: &LoggedAlertStep| step.release.map_or(step.time, |release| release.time);
-    logged.sort_by_key(|(hub, step)| (time(step), step.share.warning, step.share.step, *hub, step.index));
-    // Both hubs log an acknowledgement. Drop the sender's record if the acknowledging hub's own record is available.
-    let acknowledgement = |share: &AlertShare| (share.warning, share.version, share.hub);
-    let own_words = logged.iter().filter(|(hub, step)| step.share.hub == Some(*hub));
-    let own_words: BTreeSet<_> = own_words.map(|(_, step)| acknowledgement(&step.share)).collect();
-    logged.retain(|(hub, step)| step.share.hub == Some(*hub) || !own_words.contains(&acknowledgement(&step.share)));
-    let shares = || logged.iter().map(|(_, step)| &step.share);
-    let first = shares().find(|share| share.step == AlertStep::Sent && share.warning.is_none()).or(shares().next());
-    let aware = first.and_then(|share| share.aware).map(|aware| aware.0);
-    let step = |(hub, step): &(HubId, &LoggedAlertStep)| AlertTimelineStep {
-        time: time(step),
-        elapsed_s: aware.and_then(|aware| time(step).checked_sub(aware)),
-        step: name(step.share.step),
-        warning: step.share.warning.map(|warning| warning.hyphenated()),
-        what: words(hub, step, names),
-        by: names.domain(hub).to_owned(),
-        index: step.index,
-        release: step.release.map(|release| release.index),
-    };
-    let exercise = first.is_some_and(|share| share.exercise);
-    AlertTimeline { alert: alert.hyphenated(), exercise, aware, steps: logged.iter().map(step).collect() }
+    logged.sort_by_key(|(hub, step)| (step.effective_time(), step.share.warning, step.share.step, *hub, step.index));
+    drop_duplicate_acknowledgements(&mut logged);
+
+    // The step that sent the alert describes it. If no bundle has that step, use the earliest one.
+    let sent = logged.iter().find(|(_, step)| step.share.step == AlertStep::Sent && step.share.warning.is_none());
+    let first_share = sent.or(logged.first()).map(|(_, step)| &step.share);
+    let aware = first_share.and_then(|share| share.aware).map(|time| time.0);
+    let exercise = first_share.is_some_and(|share| share.exercise);
+
+    let mut steps = Vec::new();
+    for (hub, step) in &logged {
+        let time = step.effective_time();
+        steps.push(AlertTimelineStep {
+            time,
+            elapsed_s: aware.and_then(|aware| time.checked_sub(aware)),
+            step: name(step.share.step),
+            warning: step.share.warning.map(|warning| warning.hyphenated()),
+            what: words(hub, step, names),
+            by: names.domain(hub).to_owned(),
+            index: step.index,
+            release: step.release.map(|release| release.index),
+        });
+    }
+
+    AlertTimeline { alert: alert.hyphenated(), exercise, aware, steps }
+}
+
+/// Both hubs log an acknowledgement. Drops the sender's record if the acknowledging hub's own record is available.
+fn drop_duplicate_acknowledgements(logged: &mut Vec<(HubId, &LoggedAlertStep)>) {
+    let key = |share: &AlertShare| (share.warning, share.version, share.hub);
+    let first_hand: BTreeSet<_> =
+        logged.iter().filter(|(hub, step)| step.share.hub == Some(*hub)).map(|(_, step)| key(&step.share)).collect();
+
+    logged.retain(|(hub, step)| step.share.hub == Some(*hub) || !first_hand.contains(&key(&step.share)));
 }
 
 const fn name(step: AlertStep) -> &'static str {
@@ -175,16 +204,23 @@ const fn name(step: AlertStep) -> &'static str {
     }
 }
 
-fn words(by: &HubId, LoggedAlertStep { share, release, .. }: &LoggedAlertStep, names: &HubNameTable) -> String {
-    let hub = names.long(by);
+/// Describes in one sentence a step that the hub `logged_by` recorded.
+fn words(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable) -> String {
+    let LoggedAlertStep { share, release, .. } = step;
+    let hub = names.long_name(logged_by);
     let object = if share.warning.is_some() { "the early warning" } else { "the alert" };
     let evidence = match release {
         Some(release) if release.has_recipients => "",
         Some(_) => " (no member gets it)",
         None => " (its release is not in the bundle)",
     };
-    match (share.step, share.hub.filter(|other| other != by)) {
-        (AlertStep::Sent, _) if release.is_some_and(|it| !it.has_recipients) => {
+
+    let has_no_recipients = release.is_some_and(|release| !release.has_recipients);
+    // Set if the step records another hub's acknowledgement.
+    let other_hub = share.hub.filter(|other| other != logged_by);
+
+    match (share.step, other_hub) {
+        (AlertStep::Sent, _) if has_no_recipients => {
             format!("{hub} issues {object}{evidence}")
         }
         (AlertStep::Sent, _) => format!("{hub} sends {object}{evidence}"),
@@ -192,7 +228,7 @@ fn words(by: &HubId, LoggedAlertStep { share, release, .. }: &LoggedAlertStep, n
         (AlertStep::Cleared, _) => format!("{hub} gives the all-clear for {object}{evidence}"),
         (AlertStep::Acknowledged, None) => format!("{hub} acknowledges {object}"),
         (AlertStep::Acknowledged, Some(other)) => {
-            format!("{hub} receives the acknowledgement of {object} by {}", names.long(&other))
+            format!("{hub} receives the acknowledgement of {object} by {}", names.long_name(&other))
         }
         (AlertStep::Delivered, _) => {
             format!("{hub} delivers {object} to `{}`", plain(share.channel.as_deref().unwrap_or_default()))

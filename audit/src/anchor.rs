@@ -57,6 +57,7 @@ pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Opt
     let paths = LogPaths(replica.listed.log);
     let size = replica.listed.size;
     let last_confirmed = confirmed_size.min(size.0).checked_sub(1)?;
+
     let mut earliest = None::<u64>;
     let mut last = None;
     for (number, width) in leaf_bundles(size).filter(|(number, _)| *number >= last_confirmed / TILE_WIDTH) {
@@ -69,63 +70,84 @@ pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Opt
             last = Some(time);
         }
     }
+
     earliest.map(|time| time.saturating_sub(1)).or(last)
 }
 
+/// Counts the confirmations of `log`, with one vote for each other Member State.
 fn by_states(
     log: &LogReplay,
-    all: &ReplaysByLog,
+    replays: &ReplaysByLog,
     chain: Option<&RosterChain>,
     fraction: QuorumFraction,
 ) -> ConfirmationTally {
     let states = other_states(log, chain);
+
+    // A state with several hubs votes for the largest size that any of them confirmed.
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
-    for other in all.values().filter(|other| other.listed.log != log.listed.log) {
-        let Some((owner, &size)) = other.owner.as_ref().zip(other.records.confirmed.get(&log.listed.log)) else {
-            continue;
-        };
+    for other in replays.values().filter(|other| other.listed.log != log.listed.log) {
+        let Some(owner) = &other.owner else { continue };
+        let Some(&size) = other.records.confirmed.get(&log.listed.log) else { continue };
         if states.contains(&owner.country) {
             let vote = votes.entry(owner.country.clone()).or_default();
             *vote = size.max(*vote);
         }
     }
+
+    // A vote also covers all smaller sizes. So if n votes are needed, the n-th largest is the confirmed size.
     let needed = fraction.needed(states.len());
     let mut sizes: Vec<u64> = votes.values().copied().collect();
     sizes.sort_unstable_by(|a, b| b.cmp(a));
-    let confirmed_size = needed.and_then(|needed| sizes.get(needed.checked_sub(1)?)).copied().unwrap_or(0);
+    let confirmed_size = match needed {
+        Some(needed) if needed > 0 => sizes.get(needed - 1).copied().unwrap_or(0),
+        _ => 0,
+    };
+
     let demand = fraction.name().to_owned();
     ConfirmationTally { demand, votes: listed(votes), of: states.len(), needed, confirmed_size }
 }
 
+/// Counts the confirmations of `log` by the witnesses of a policy file.
 fn by_policy(
     log: &LogReplay,
-    all: &ReplaysByLog,
+    replays: &ReplaysByLog,
     chain: Option<&RosterChain>,
     policy: &WitnessPolicy,
 ) -> ConfirmationTally {
+    // Each witness votes for the largest size that it confirmed.
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
-    for other in all.values().filter(|other| other.listed.log != log.listed.log) {
+    for other in replays.values().filter(|other| other.listed.log != log.listed.log) {
         let witness = policy.witness_of(other.listed.origin.as_str(), &other.keys);
         if let (Some(witness), Some(size)) = (witness, other.records.confirmed.get(&log.listed.log)) {
             let vote = votes.entry(witness.to_owned()).or_default();
             *vote = (*size).max(*vote);
         }
     }
-    let quorum_at = |size: u64| {
-        let witnesses: BTreeSet<&str> =
-            votes.iter().filter(|(_, at)| **at >= size).map(|(name, _)| name.as_str()).collect();
-        policy.is_quorum(&witnesses)
-    };
+
     // If the policy needs no witness, the whole log is confirmed. Otherwise use the largest voted size that has a quorum.
     let mut sizes: Vec<u64> = votes.values().copied().collect();
     sizes.sort_unstable_by(|a, b| b.cmp(a));
     let confirmed_size = if policy.is_quorum(&BTreeSet::new()) {
         log.listed.size.0
     } else {
-        sizes.into_iter().find(|size| quorum_at(*size)).unwrap_or(0)
+        sizes.into_iter().find(|size| has_quorum_at(*size, &votes, policy)).unwrap_or(0)
     };
-    let of = other_states(log, chain).len();
-    ConfirmationTally { demand: "policy file".to_owned(), votes: listed(votes), of, needed: None, confirmed_size }
+
+    let state_count = other_states(log, chain).len();
+    ConfirmationTally {
+        demand: "policy file".to_owned(),
+        votes: listed(votes),
+        of: state_count,
+        needed: None,
+        confirmed_size,
+    }
+}
+
+/// Whether the witnesses that confirmed at least `size` leaves form a quorum.
+fn has_quorum_at(size: u64, votes: &BTreeMap<String, u64>, policy: &WitnessPolicy) -> bool {
+    let witnesses: BTreeSet<&str> =
+        votes.iter().filter(|(_, voted_size)| **voted_size >= size).map(|(name, _)| name.as_str()).collect();
+    policy.is_quorum(&witnesses)
 }
 
 fn other_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {

@@ -45,45 +45,65 @@ impl TarBundle {
     pub fn open(path: &Path) -> Result<Self, ArchiveError> {
         let file = File::open(path).map_err(|error| ArchiveError::Io(error.kind()))?;
         let mut members = regular_files(&file)?;
-        let is_directory = |root: &&str| root.is_empty() || root.ends_with('/');
-        let mut roots =
-            members.iter().filter_map(|member| member.path.strip_suffix(MANIFEST_PATH).filter(is_directory));
-        let root = roots.next().ok_or(ArchiveError::NoManifest)?.to_owned();
-        if roots.any(|other| other != root) {
-            return Err(ArchiveError::SeveralBundles);
-        }
+        let root = find_bundle_root(&members)?;
+
+        // Keep only the bundle's files, with paths relative to its root.
         members.retain_mut(|member| {
             let Some(path) = member.path.strip_prefix(&root) else { return false };
             member.path = path.to_owned();
             member.path.split('/').enumerate().all(|(depth, name)| may_be_in_bundle(name, depth))
         });
         members.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+
         // Reject duplicate paths, because tar tools disagree on which entry wins.
-        if let Some([twice, ..]) = members.chunk_by(|a, b| a.path == b.path).find(|same| same.len() > 1) {
-            return Err(ArchiveError::Duplicate(plain(&twice.path)));
+        if let Some([duplicate, ..]) = members.chunk_by(|a, b| a.path == b.path).find(|same| same.len() > 1) {
+            return Err(ArchiveError::Duplicate(plain(&duplicate.path)));
         }
+
         Ok(Self { file, members })
     }
 }
 
+/// Returns the directory that holds the archive's only manifest. It is empty, or ends in a slash.
+fn find_bundle_root(members: &[BundleArchiveEntry]) -> Result<String, ArchiveError> {
+    let mut roots = members
+        .iter()
+        .filter_map(|member| member.path.strip_suffix(MANIFEST_PATH))
+        .filter(|root| root.is_empty() || root.ends_with('/'));
+
+    let root = roots.next().ok_or(ArchiveError::NoManifest)?;
+    if roots.any(|other| other != root) {
+        return Err(ArchiveError::SeveralBundles);
+    }
+    Ok(root.to_owned())
+}
+
+/// Lists the path, offset and size of each regular file in a tar archive, without reading its content.
 fn regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveError> {
-    let size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
+    let archive_size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
+
+    // The tar library buffers headers in memory, so limit how much it may read for each entry.
     let budget = Cell::new(HEADER_BYTES_MAX);
     let mut archive = tar::Archive::new(BudgetedFileReader { file, budget: &budget });
+
     let mut members = Vec::new();
-    let mut end = 0;
+    let mut entry_end = 0;
     for (count, entry) in archive.entries_with_seek().map_err(|_| ArchiveError::Damaged(0))?.enumerate() {
-        let entry = entry.map_err(|_| ArchiveError::Damaged(end))?;
+        let entry = entry.map_err(|_| ArchiveError::Damaged(entry_end))?;
         budget.set(HEADER_BYTES_MAX);
         if count == ENTRIES_MAX {
             return Err(ArchiveError::TooMany);
         }
+
+        // Seeking past the end of a file succeeds, so a truncated archive must be detected here.
         let offset = entry.raw_file_position();
         let bytes = entry.size();
-        end = offset.saturating_add(bytes);
-        if end > size {
-            return Err(ArchiveError::Damaged(size));
+        entry_end = offset.saturating_add(bytes);
+        if entry_end > archive_size {
+            return Err(ArchiveError::Damaged(archive_size));
         }
+
+        // Links, directories and files with unusable names cannot be part of a bundle.
         let name = entry.path_bytes();
         if let Ok(name) = std::str::from_utf8(&name)
             && name.len() <= NAME_BYTES_MAX
@@ -92,6 +112,7 @@ fn regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveError> {
             members.push(BundleArchiveEntry { path: name.trim_start_matches("./").to_owned(), offset, bytes });
         }
     }
+
     Ok(members)
 }
 
@@ -104,14 +125,19 @@ impl BundleSource for TarBundle {
     }
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
-        let failed = |kind| SourceError::Io { path: path.to_owned(), kind };
-        let at = self.members.binary_search_by(|member| member.path.as_str().cmp(path));
-        let member = at.ok().and_then(|at| self.members.get(at)).ok_or_else(|| failed(io::ErrorKind::NotFound))?;
+        let io_error = |kind| SourceError::Io { path: path.to_owned(), kind };
+        let position = self.members.binary_search_by(|member| member.path.as_str().cmp(path));
+        let member = position
+            .ok()
+            .and_then(|position| self.members.get(position))
+            .ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
+
         let bytes = usize::try_from(member.bytes).ok().filter(|bytes| *bytes <= max);
         let mut content = vec![0; bytes.ok_or_else(|| SourceError::TooLarge { path: path.to_owned(), max })?];
+
         let mut file = &self.file;
         let read = file.seek(SeekFrom::Start(member.offset)).and_then(|_| file.read_exact(&mut content));
-        read.map(|()| content).map_err(|error| failed(error.kind()))
+        read.map(|()| content).map_err(|error| io_error(error.kind()))
     }
 }
 

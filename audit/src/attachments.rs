@@ -29,6 +29,18 @@ struct AttachmentRelease {
     standing: u32,
 }
 
+impl AttachmentRelease {
+    fn permission_for(&self, hub: &HubId) -> FetchPermission {
+        if self.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {
+            FetchPermission::NotGiven
+        } else if self.standing == 0 {
+            FetchPermission::Withdrawn
+        } else {
+            FetchPermission::Given
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct FetchRecord {
     pub(crate) leaf: u64,
@@ -74,23 +86,16 @@ impl AttachmentRecords {
     }
 
     pub(crate) fn note_withdrawal(&mut self, view: u64) {
-        if let Some(given) = self.views.remove(&view).and_then(|key| self.releases.get_mut(&key)) {
-            given.standing = given.standing.saturating_sub(1);
+        if let Some(release) = self.views.remove(&view).and_then(|key| self.releases.get_mut(&key)) {
+            release.standing = release.standing.saturating_sub(1);
         }
     }
 
     /// Returns the release recorded so far that best justifies serving `object` to `hub`.
     pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId) -> Option<FetchJustification> {
-        let standing = |given: &AttachmentRelease| {
-            if given.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {
-                FetchPermission::NotGiven
-            } else if given.standing == 0 {
-                FetchPermission::Withdrawn
-            } else {
-                FetchPermission::Given
-            }
-        };
-        let releases = self.releases.range((object, 0)..=(object, u64::MAX));
-        releases.map(|((_, release), given)| FetchJustification { standing: standing(given), release: *release }).max()
+        self.releases
+            .range((object, 0)..=(object, u64::MAX))
+            .map(|((_, leaf), release)| FetchJustification { standing: release.permission_for(hub), release: *leaf })
+            .max()
     }
 }

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, KeyGrantShare, RelayScope};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, KeyGrantShare, RelayScope};
 use cresset_protocol::ids::{AudienceId, ConsortiumId, HubId, LogId};
 
 use crate::facts::intern;
 use crate::finding::Findings;
 use crate::verdict::Verdict;
 use crate::views::PermittedView;
-use crate::words::chain;
+use crate::words::format_error;
 
 /// The permitted recipients of each view, by leaf index. `None` means unknown; a separate finding then reports why.
 pub(crate) type RecipientsByView = BTreeMap<u64, Option<Rc<BTreeSet<HubId>>>>;
@@ -56,9 +56,10 @@ impl AudienceChecker {
     pub(crate) fn grant(&mut self, index: u64, header: Option<&[u8]>, share: KeyGrantShare, findings: &mut Findings) {
         let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
         if !matches!(header.terms().addressing, Addressing::Grant { audience, .. } if audience == share.audience) {
-            let what = "KEYGRANT and its header name different audiences";
-            return findings.of_leaf(Verdict::Invalid, &self.log, index, what);
+            let message = "KEYGRANT and its header name different audiences";
+            return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
         }
+
         let members = share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect();
         let members = intern(&mut self.interned, members);
         if *self.grants.entry(share.audience).or_insert_with(|| members.clone()) != members {
@@ -82,13 +83,17 @@ impl AudienceChecker {
         if permitted.is_empty() || self.origin.is_none() {
             return;
         }
-        let anyone = intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
-        self.recipients.insert(index, Some(anyone));
+
+        let possible_recipients =
+            intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
+        self.recipients.insert(index, Some(possible_recipients));
+
         let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
         let Addressing::Audience { audience } = header.terms().addressing else {
-            let what = "the envelope header of this PUBLISH is not addressed to an audience";
-            return findings.of_leaf(Verdict::Invalid, &self.log, index, what);
+            let message = "the envelope header of this PUBLISH is not addressed to an audience";
+            return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
         };
+
         let view = AudienceView { index, audience, relay: header.terms().relay, permitted };
         if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
     }
@@ -105,31 +110,36 @@ impl AudienceChecker {
     }
 
     fn check(&mut self, view: &AudienceView, findings: &mut Findings) {
-        let mut report = |verdict, what: &str| findings.of_leaf(verdict, &self.log, view.index, what);
+        let mut report = |verdict, message: &str| findings.of_leaf(verdict, &self.log, view.index, message);
         let Some(members) = self.grants.get(&view.audience) else {
             return report(Verdict::Incomplete, "the KEYGRANT of this view is not shown, so its audience is unknown");
         };
+
         let Some(decided) = view.permitted.iter().find(|permitted| permitted.hubs == **members) else {
             let surplus = members.iter().find(|hub| !view.permitted.iter().any(|view| view.hubs.contains(hub)));
-            let what = match surplus {
+            let message = match surplus {
                 Some(hub) => format!("the view's audience includes hub {hub}, which its RELEASE does not permit"),
                 None => "the view's audience is not the set of hubs that its RELEASE permits".to_owned(),
             };
-            return report(Verdict::Invalid, &what);
+            return report(Verdict::Invalid, &message);
         };
+
         if view.relay > decided.relay {
             return report(Verdict::Invalid, "the envelope header lets more hubs relay it than its RELEASE permits");
         }
+
         self.recipients.insert(view.index, Some(members.clone()));
         self.confirmed += 1;
     }
 
     fn header(&self, index: u64, wire: &[u8], findings: &mut Findings) -> Option<EnvelopeHeader> {
-        let header = EnvelopeHeader::from_wire(wire, &self.consortium, &self.log);
-        let report = |error: &HeaderError| {
-            let what = format!("NOT-REPLAYED: its audience cannot be checked: {}", chain(error));
-            findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
-        };
-        header.inspect_err(report).ok()
+        match EnvelopeHeader::from_wire(wire, &self.consortium, &self.log) {
+            Ok(header) => Some(header),
+            Err(error) => {
+                let message = format!("NOT-REPLAYED: its audience cannot be checked: {}", format_error(&error));
+                findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
+                None
+            }
+        }
     }
 }

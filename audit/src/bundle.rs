@@ -53,33 +53,44 @@ impl<'s> Bundle<'s> {
         let manifest = BundleManifest::decode(&bytes)?;
         let digest = file_digest(&bytes);
         drop(bytes);
+
         if manifest.logs.iter().filter(|log| log.own).count() > 1 {
             return Err(BundleReadError::TwoOwners);
         }
+
         let found = source.paths(BUNDLE_FILES_MAX + 2)?;
-        let signature = found.get(SIGNATURE_PATH).map(|path| source.read(path, SIGNATURE_BYTES_MAX)).transpose()?;
+        let signature = match found.get(SIGNATURE_PATH) {
+            Some(path) => Some(source.read(path, SIGNATURE_BYTES_MAX)?),
+            None => None,
+        };
         Ok((Self { source, manifest, digest, signature }, found))
     }
 
+    /// Opens a bundle, and checks that its files are exactly those of its manifest. Reports progress to `observer`.
     pub(crate) fn open_observed(
         source: &'s dyn BundleSource,
         observer: Option<ProgressObserver<'_>>,
     ) -> Result<Self, BundleReadError> {
-        let (bundle, found) = Self::read_manifest(source)?;
+        let (bundle, present_paths) = Self::read_manifest(source)?;
         let progress = StageProgress::new(observer, ReplayStage::Files, bundle.manifest.files.len() as u64);
+
         let mut missing = Vec::new();
         for BundledFile { path, .. } in &bundle.manifest.files {
             progress.advance(1);
-            // A symlinked directory is listed as one entry, without the files in it.
-            let mut parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
-            if found.contains(path) {
+            if present_paths.contains(path) {
+                // Reading a file verifies its digest.
                 bundle.read(path)?;
-            } else if let Some(link) = parents.find(|parent| found.contains(*parent)) {
-                return Err(SourceError::NotPlain(link.to_owned()).into());
-            } else {
-                missing.push(path.clone());
+                continue;
             }
+
+            // A symlinked directory is listed as one entry, without the files in it.
+            let mut parents = path.match_indices('/').filter_map(|(slash, _)| path.get(..slash));
+            if let Some(link) = parents.find(|parent| present_paths.contains(*parent)) {
+                return Err(SourceError::NotPlain(link.to_owned()).into());
+            }
+            missing.push(path.clone());
         }
+
         match missing.as_slice() {
             [] => {}
             [only] => return Err(BundleReadError::Missing(only.clone())),
@@ -87,7 +98,9 @@ impl<'s> Bundle<'s> {
                 return Err(BundleReadError::SeveralMissing { first: first.clone(), more: rest.len() });
             }
         }
-        match found.iter().find(|path| bundle.is_withheld(path)) {
+
+        // A bundle file that the manifest omits would escape the audit.
+        match present_paths.iter().find(|path| bundle.is_withheld(path)) {
             Some(path) => Err(BundleReadError::Surplus(path.clone())),
             None => Ok(bundle),
         }
@@ -190,38 +203,50 @@ fn matches(file: &BundledFile, content: &[u8]) -> bool {
     file.bytes == content.len() as u64 && hash.finish().as_ref() == file.digest
 }
 
+/// Returns the size limit for the file at `path` in a log's directory, or `None` if a log with `size` leaves has no
+/// such file.
 fn bytes_max_in_log(path: &str, size: TreeSize) -> Option<usize> {
-    let in_log = |number: &str| {
-        let (n, width) = parse_number_path(number)?;
-        (TileId { level: 0, index: n }.width_in(size) == width).then_some(())
-    };
     if path == "checkpoint" {
         return Some(NOTE_BYTES_MAX);
     }
+
     if let Some(number) = path.strip_prefix("tile/entries/") {
-        return in_log(number).map(|()| TILE_WIDTH as usize * (2 + LEAF_BYTES));
+        // Each leaf has a two-byte length prefix.
+        return is_leaf_bundle_in_log(number, size).then_some(TILE_WIDTH as usize * (2 + LEAF_BYTES));
     }
+
     if let Ok((tile, width)) = TileId::parse_path(path) {
+        // A Merkle tile is a row of 32-byte hashes.
         return (tile.width_in(size) == width).then_some(TILE_WIDTH as usize * 32);
     }
-    let (kind, number) = path.split_once('/')?;
-    match kind {
-        "checkpoints" => {
-            let covered = number.len() == 15 && number.parse::<u64>().is_ok_and(|at| at <= size.0);
-            covered.then_some(NOTE_BYTES_MAX)
+
+    // All other files are named by a number. Checkpoints bear a tree size; audit parts and backups, a leaf index.
+    let (directory, name) = path.split_once('/')?;
+    match directory {
+        "checkpoints" if parse_log_position(name)? <= size.0 => Some(NOTE_BYTES_MAX),
+        "beside" if is_leaf_bundle_in_log(name, size) => Some(Sidecar::BYTES_MAX),
+        "audit" if numbered(name, POSITION_DIGITS) && parse_log_position(name.get(..POSITION_DIGITS)?)? < size.0 => {
+            Some(RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES)
         }
-        "beside" => in_log(number).map(|()| Sidecar::BYTES_MAX),
-        "audit" => {
-            let covered = numbered(number, 15) && number.get(..15)?.parse::<u64>().is_ok_and(|at| at < size.0);
-            covered.then_some(RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES)
-        }
-        "backup" => {
-            let covered = number.len() == 15 && number.parse::<u64>().is_ok_and(|at| at < size.0);
-            covered.then_some(KEPT_BACKUP_BYTES_MAX)
-        }
-        "evidence" => numbered(number, 6).then_some(SHARE_BYTES_MAX),
+        "backup" if parse_log_position(name)? < size.0 => Some(KEPT_BACKUP_BYTES_MAX),
+        "evidence" if numbered(name, 6) => Some(SHARE_BYTES_MAX),
         _ => None,
     }
+}
+
+/// Whether `path` names a bundle of leaves, with the width that it has in a log of `size` leaves.
+fn is_leaf_bundle_in_log(path: &str, size: TreeSize) -> bool {
+    parse_number_path(path).is_some_and(|(index, width)| TileId { level: 0, index }.width_in(size) == width)
+}
+
+/// The width of a tree size or leaf index in a file name.
+const POSITION_DIGITS: usize = 15;
+
+fn parse_log_position(digits: &str) -> Option<u64> {
+    if digits.len() != POSITION_DIGITS {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 /// Maximum size of an encrypted backup of commitment openings, including encryption overhead. A replay does not decrypt it.

@@ -196,9 +196,12 @@ impl EvidenceVerifyArgs {
         let chain = self.rosters.chain()?;
         let bytes = read(&self.file, SHARE_BYTES_MAX)?;
         let report = evidence::verify(&bytes, &chain);
-        if let Some(kind) = FileKind::of(&bytes).filter(|_| !report.proven) {
+        if let Some(kind) = FileKind::of(&bytes)
+            && !report.proven
+        {
             eprintln!("note: `{}` is {}, not an evidence file", self.file.display(), kind.name());
         }
+
         print(&if json { report.to_json() } else { report.to_text() })?;
         Ok(if report.proven { 0 } else { DOES_NOT_VERIFY })
     }
@@ -206,17 +209,18 @@ impl EvidenceVerifyArgs {
 
 impl FlipTestArgs {
     fn run(self) -> Result<u8> {
-        let terms = self.terms.request(Vec::new())?;
+        let request = self.terms.request(Vec::new())?;
         let mut once = |source: &dyn BundleSource| -> Report {
             replay(&ReplayRequest {
                 sources: vec![source],
-                consortium: terms.consortium,
-                demand: terms.demand.clone(),
-                public_only: terms.public_only,
-                until: terms.until,
-                hubs: terms.hubs.clone(),
+                consortium: request.consortium,
+                demand: request.demand.clone(),
+                public_only: request.public_only,
+                until: request.until,
+                hubs: request.hubs.clone(),
             })
         };
+
         let plan =
             FlipTestPlan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
         let report = flip_test(&*locate(&self.bundle)?, plan, &mut once)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::tile::TILE_WIDTH;
@@ -28,11 +28,16 @@ pub(crate) fn check(
             findings.of_bundle(Verdict::Incomplete, format!("log {origin} is in scope, and no bundle has it"));
             continue;
         };
-        if let Some(replay) = replays.get_mut(log).filter(|_| !cx.public_only && !cx.opened.contains(log)) {
+
+        // A log's private records are only in the bundle of its own hub.
+        let lacks_own_bundle = !cx.public_only && !cx.opened.contains(log);
+        if lacks_own_bundle && let Some(replay) = replays.get_mut(log) {
             let counts = &mut replay.records.counts;
             counts.openings_missing = replay.records.unopened_count - counts.erased;
             findings.of_log(Verdict::Incomplete, log, only_a_replica(replay));
         }
+
+        // Look for signs that the log goes on beyond what the bundles show.
         let Some(replay) = replays.get(log) else { continue };
         let faults = [
             later_leaves(cx, replay, longest),
@@ -40,19 +45,30 @@ pub(crate) fn check(
             later_receipts(cx, replay, replays),
             ends_before_period(cx, replay),
         ];
-        for what in faults.into_iter().flatten().chain(short_replicas(cx, replay, replicas, replays)) {
-            findings.of_log(Verdict::Incomplete, log, what);
+        for message in faults.into_iter().flatten() {
+            findings.of_log(Verdict::Incomplete, log, message);
+        }
+        for message in short_replicas(cx, replay, replicas, replays) {
+            findings.of_log(Verdict::Incomplete, log, message);
         }
     }
+
+    report_stale_logs(cx, replicas, replays, findings);
+}
+
+/// Reports logs that should still grow, but have no recent checkpoint.
+fn report_stale_logs(cx: &ReplayContext<'_>, replicas: &Replicas<'_>, replays: &ReplaysByLog, findings: &mut Findings) {
     // The manifest's time is unsigned. The newest checkpoint of any log gives a signed lower bound for the current time.
-    let signed = replays.values().map(|replay| replay.newest_anywhere).max().unwrap_or_default();
-    let signed = cx.period.until.map_or(signed, |until| signed.min(until));
+    let newest_checkpoint = replays.values().map(|replay| replay.newest_anywhere).max().unwrap_or_default();
+    let signed_time = cx.period.until.map_or(newest_checkpoint, |until| newest_checkpoint.min(until));
+
     for primary in replicas.primaries() {
         let Some(replay) = replays.get(&primary.listed.log).filter(|replay| should_grow(replay)) else { continue };
-        let age = primary.bundle.manifest().created.max(signed).0.saturating_sub(replay.newest_anywhere.0);
+        let now = primary.bundle.manifest().created.max(signed_time);
+        let age = now.0.saturating_sub(replay.newest_anywhere.0);
         if age > STALE_SECONDS {
-            let what = format!("its newest checkpoint is {} min older than the bundle", age / 60);
-            findings.of_log(Verdict::Stale, &replay.listed.log, what);
+            let message = format!("its newest checkpoint is {} min older than the bundle", age / 60);
+            findings.of_log(Verdict::Stale, &replay.listed.log, message);
         }
     }
 }
@@ -76,29 +92,40 @@ fn only_a_replica(replay: &LogReplay) -> String {
 fn later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
     let paths = LogPaths(replay.listed.log);
-    let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
+
+    // Count the leaves that the longest replica has beyond the end of the hub's own bundle.
+    let mut counts_by_kind: BTreeMap<&str, u64> = BTreeMap::new();
     let mut earliest = UnixSeconds(u64::MAX);
-    for (number, width) in leaf_bundles(longest.listed.size).filter(|(n, width)| n * TILE_WIDTH + width > end) {
+    for (number, width) in leaf_bundles(longest.listed.size) {
+        let first_index = number * TILE_WIDTH;
+        if first_index + width <= end {
+            continue;
+        }
+
         // Read errors are already reported by the replay of that replica.
-        let leaves = decode_leaves(&longest.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
-        for (_, leaf) in (number * TILE_WIDTH..).zip(leaves).filter(|(index, _)| *index >= end) {
-            let harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
-            if !harmless && cx.period.until.is_none_or(|until| leaf.time <= until) {
-                *kinds.entry(leaf.kind.name()).or_default() += 1;
+        let bytes = longest.bundle.require(&paths.leaves(number, width)).ok()?;
+        let leaves = decode_leaves(&bytes).ok()?;
+        for (index, leaf) in (first_index..).zip(leaves) {
+            let is_harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
+            let is_in_period = cx.period.until.is_none_or(|until| leaf.time <= until);
+            if index >= end && is_in_period && !is_harmless {
+                *counts_by_kind.entry(leaf.kind.name()).or_default() += 1;
                 earliest = earliest.min(leaf.time);
             }
         }
     }
-    let kinds: Vec<String> = kinds.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-    (!kinds.is_empty()).then(|| {
-        format!(
-            "the hub's own bundle ends at size {end}, another has it at size {}, with {}: ask for a newer bundle, or end \
-             the audit with `--until {}`",
-            longest.listed.size,
-            kinds.join(", "),
-            when(earliest.0.saturating_sub(1))
-        )
-    })
+    if counts_by_kind.is_empty() {
+        return None;
+    }
+
+    let counts: Vec<String> = counts_by_kind.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+    Some(format!(
+        "the hub's own bundle ends at size {end}, another has it at size {}, with {}: ask for a newer bundle, or end \
+         the audit with `--until {}`",
+        longest.listed.size,
+        counts.join(", "),
+        when(earliest.0.saturating_sub(1))
+    ))
 }
 
 /// Reports if another hub confirmed more of the log than any bundle contains.
@@ -130,9 +157,15 @@ fn later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &ReplaysB
 fn ends_before_period(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
     let until = cx.period.until?.0;
     let newest = replay.newest_anywhere.0;
-    (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS).then(|| {
-        format!("the log is available only up to {}, but the period under audit ends at {}", when(newest), when(until))
-    })
+    if !should_grow(replay) || until.saturating_sub(newest) <= STALE_SECONDS {
+        return None;
+    }
+
+    Some(format!(
+        "the log is available only up to {}, but the period under audit ends at {}",
+        when(newest),
+        when(until)
+    ))
 }
 
 /// Reports replicas that are missing or shorter than the hub's HEADS leaves state. They could hide evidence of a fork.
@@ -142,16 +175,30 @@ fn short_replicas(
     replicas: &Replicas<'_>,
     replays: &ReplaysByLog,
 ) -> Vec<String> {
-    let fault = |(log, named): (&LogId, &u64)| {
+    if !replay.listed.own {
+        return Vec::new();
+    }
+
+    let mut faults = Vec::new();
+    for (log, &confirmed_size) in &replay.records.named {
         // When a new log generation replaces a log, other hubs truncate their copies at the size from which it continues.
-        let cut = replays.values().filter_map(|other| other.prologue.as_ref()).find(|before| before.log == *log);
-        let needed = cut.map_or(*named, |before| before.size.0.min(*named));
-        let shown = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
-        let entry = cx.chain.as_ref().and_then(|chain| log_entry(chain, log));
-        let name = entry.map_or_else(|| log.to_string(), |(_, entry)| entry.origin.clone());
-        (shown < needed).then(|| {
-            format!("this hub confirms {needed} leaves of log {name}, and the bundles have {shown}: add another hub's bundle")
-        })
-    };
-    replay.records.named.iter().filter(|_| replay.listed.own).filter_map(fault).collect()
+        let mut prologues = replays.values().filter_map(|other| other.prologue.as_ref());
+        let needed = match prologues.find(|prologue| prologue.log == *log) {
+            Some(prologue) => prologue.size.0.min(confirmed_size),
+            None => confirmed_size,
+        };
+        let available = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
+        if available >= needed {
+            continue;
+        }
+
+        let name = match cx.chain.as_ref().and_then(|chain| log_entry(chain, log)) {
+            Some((_, entry)) => entry.origin.clone(),
+            None => log.to_string(),
+        };
+        faults.push(format!(
+            "this hub confirms {needed} leaves of log {name}, and the bundles have {available}: add another hub's bundle"
+        ));
+    }
+    faults
 }

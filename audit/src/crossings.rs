@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use crate::context::ReplayContext;
 use crate::finding::Findings;
 use crate::history::{AuditHistory, shown_until};
-use crate::log::{LogReplay, ReplaysByLog};
+use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::partners::GRACE_SECONDS;
 use crate::transfers::{
@@ -27,47 +27,61 @@ pub(crate) fn check(
 ) -> TransferLedger {
     let mut ledger = ledger(cx, replays);
     check_exports(&ledger, findings);
+
     let Some(chain) = &cx.chain else { return ledger };
     let complete = shown_until(chain, &cx.opened, replays);
     let hubs = HubNameTable::of(chain).all();
     for partner in partners {
         let name = cx.agreements.name(&partner.transfers.consortium);
-        let sent = ExportIndex::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
-        for fault in sent.compare(&format!("`{name}`"), &mut ledger, cx.public_only) {
+
+        // Each of our imports must match an export of the partner.
+        let partner_exports =
+            ExportIndex::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
+        for fault in partner_exports.compare(&format!("`{name}`"), &mut ledger, cx.public_only) {
             findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.what);
         }
-        let sent = ExportIndex::of(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
-        for fault in sent.compare("this consortium", &mut partner.transfers, cx.public_only) {
+
+        // Each of the partner's imports must match one of our exports.
+        let own_exports = ExportIndex::of(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
+        for fault in own_exports.compare("this consortium", &mut partner.transfers, cx.public_only) {
             let place = format!("log {}, leaf {} of partner `{name}`", fault.log, fault.leaf);
             findings.of_bundle(fault.verdict, format!("{place}: {}", fault.what));
         }
     }
+
     ledger
 }
 
+/// Moves the transfer records of all logs into one ledger, together with what is known about each partner.
 fn ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger {
-    let take = |(log, replay): (&LogId, &mut LogReplay)| {
-        let hub = replay.owner.as_ref()?.hub;
+    let mut logs = BTreeMap::new();
+    for (log, replay) in replays.iter_mut() {
+        let Some(owner) = &replay.owner else { continue };
         let records = std::mem::take(&mut replay.records.transfers);
         let period = replay.records.selection.period.clone();
-        Some((*log, LogTransfers { hub, is_audited: cx.is_audited(log), period, records }))
-    };
-    let logs: BTreeMap<LogId, LogTransfers> = replays.iter_mut().filter_map(take).collect();
-    let mut named: BTreeSet<ConsortiumId> = cx.agreements.entries().map(|partner| partner.consortium).collect();
-    for LogTransfers { records, .. } in logs.values() {
-        named.extend(records.files.keys().copied());
-        named.extend(records.exports.iter().map(|export| export.receiver.consortium));
-        named.extend(records.imports.values().map(|import| import.partner));
+        logs.insert(*log, LogTransfers { hub: owner.hub, is_audited: cx.is_audited(log), period, records });
     }
-    let abroad = |consortium: ConsortiumId| {
-        let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
-        let roster =
-            cx.agreements.chains.get(&consortium).map(|chain| (chain.current().version(), HubNameTable::of(chain)));
-        let name = cx.agreements.name(&consortium);
-        let served_by = entries.map(|partner| partner.hub).collect();
-        (consortium, PartnerConsortium { name, served_by, roster })
-    };
-    TransferLedger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
+
+    // Records can name consortia that no roster lists, such as isolated networks.
+    let mut partner_ids: BTreeSet<ConsortiumId> = cx.agreements.entries().map(|partner| partner.consortium).collect();
+    for LogTransfers { records, .. } in logs.values() {
+        partner_ids.extend(records.files.keys().copied());
+        partner_ids.extend(records.exports.iter().map(|export| export.receiver.consortium));
+        partner_ids.extend(records.imports.values().map(|import| import.partner));
+    }
+
+    let partners = partner_ids.into_iter().map(|id| (id, describe_partner(cx, id))).collect();
+    TransferLedger { consortium: cx.consortium, logs, partners }
+}
+
+fn describe_partner(cx: &ReplayContext<'_>, consortium: ConsortiumId) -> PartnerConsortium {
+    let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
+    let chain = cx.agreements.chains.get(&consortium);
+    PartnerConsortium {
+        name: cx.agreements.name(&consortium),
+        served_by: entries.map(|partner| partner.hub).collect(),
+        roster: chain.map(|chain| (chain.current().version(), HubNameTable::of(chain))),
+    }
 }
 
 /// Checks that each export to a partner consortium was allowed. Needs the origin's bundle: Transfer records have no TLP labels.
@@ -76,6 +90,7 @@ fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
         for export in sender.records.exports.iter().filter(|export| export.link == PartnerLinkKind::Bridge) {
             let ExportedItem::View { root, origin, ceiling, .. } = &export.item else { continue };
             let Some(LogTransfers { records: origin, .. }) = ledger.logs.get(origin) else { continue };
+
             let container = origin.containers.get(&(export.object, export.version));
             let fault = match container.filter(|tlp| *tlp > ceiling) {
                 Some(tlp) => format!("it is {tlp}, above the ceiling, {ceiling}"),
@@ -84,10 +99,11 @@ fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
                 }
                 None => continue,
             };
+
             let object = export.object.hyphenated();
             let partner = ledger.name(&export.receiver.consortium);
-            let what = format!("object {object} was exported to `{partner}`, but {fault}");
-            findings.of_leaf(Verdict::Invalid, log, export.leaf, what);
+            let message = format!("object {object} was exported to `{partner}`, but {fault}");
+            findings.of_leaf(Verdict::Invalid, log, export.leaf, message);
         }
     }
 }
@@ -129,6 +145,7 @@ impl ExportIndex {
                 }
             }
         }
+
         let bridges = ledger.partners.get(&to).map(|partner| partner.served_by.clone()).unwrap_or_default();
         Self { consortium: ledger.consortium, views, hubs, bridges, complete: complete.clone() }
     }
@@ -139,35 +156,48 @@ impl ExportIndex {
         for (log, importer) in &mut receiving.logs {
             let hub = importer.hub;
             let mut unmatched = Vec::new();
-            let mut fault = |verdict, leaf, what: String| faults.push(ImportFinding { verdict, log: *log, leaf, what });
+            let mut report =
+                |verdict, leaf, message: String| faults.push(ImportFinding { verdict, log: *log, leaf, what: message });
+
             for (identity, import) in &mut importer.records.imports {
                 if import.partner != self.consortium {
                     continue;
                 }
-                let views = self.views.get(&(hub, *identity)).into_iter().flatten();
-                let views: Vec<_> = views.filter(|view| import.sender.is_none_or(|sender| sender == view.by)).collect();
+
+                let views = self.find_exports(hub, *identity, import.sender);
                 import.file = views.first().map(|view| (view.by, view.file));
-                let why = match views.iter().map(|view| view.ceiling).max() {
+
+                let is_outside_period = import.latest < importer.period.start || import.leaf >= importer.period.end;
+                let reason = match views.iter().map(|view| view.ceiling).max() {
                     Some(ceiling) if import.tlp <= ceiling => continue,
                     Some(ceiling) => format!("it is {}, above the sender's ceiling, {ceiling}", import.tlp),
+                    // A missing export proves a fault only if the sender's records have no gaps.
                     None if self.shows_all_before(import) => "no Transfer record there lists it".to_owned(),
-                    None if import.latest < importer.period.start || import.leaf >= importer.period.end => continue,
+                    None if is_outside_period => continue,
                     None => {
                         unmatched.push(import.leaf);
                         continue;
                     }
                 };
-                fault(Verdict::Invalid, import.leaf, format!("it was imported from {name}, but {why}"));
+                report(Verdict::Invalid, import.leaf, format!("it was imported from {name}, but {reason}"));
             }
-            if let Some(first) = unmatched.iter().min().filter(|_| !public_only) {
-                let what = format!(
+
+            // One finding covers all imports of this log that could not be checked.
+            if !public_only && let Some(first) = unmatched.iter().min() {
+                let message = format!(
                     "no Transfer record is shown for {} from {name}: add a whole, later bundle of the sending hub",
                     count(unmatched.len() as u64, "import")
                 );
-                fault(Verdict::Incomplete, *first, what);
+                report(Verdict::Incomplete, *first, message);
             }
         }
         faults
+    }
+
+    /// Returns the exports of `object` to `receiver`, earliest first. If `sender` is known, only those of that hub.
+    fn find_exports(&self, receiver: HubId, object: TransferredObjectId, sender: Option<HubId>) -> Vec<&SentView> {
+        let Some(views) = self.views.get(&(receiver, object)) else { return Vec::new() };
+        views.iter().filter(|view| sender.is_none_or(|sender| sender == view.by)).collect()
     }
 
     /// Whether the records of every possible sender of `import` are complete up to the time of the import.

@@ -70,17 +70,20 @@ impl WitnessPolicy {
         if text.len() > POLICY_FILE_BYTES_MAX {
             return Err(WitnessPolicyError::TooLarge(text.len()));
         }
+
         for (number, line) in (1usize..).zip(text.split('\n')) {
-            let refused = |reason| WitnessPolicyError::Line { number, reason };
+            let line_error = |reason| WitnessPolicyError::Line { number, reason };
             if line.bytes().any(|b| b < 0x20 && b != b'\t' || b == 0x7f) {
-                return Err(refused("control character"));
+                return Err(line_error("control character"));
             }
+
             let words: Vec<&str> = line.split([' ', '\t']).filter(|word| !word.is_empty()).collect();
             if words.first().is_none_or(|word| word.starts_with('#')) {
                 continue;
             }
-            parser.line(&words).map_err(refused)?;
+            parser.line(&words).map_err(line_error)?;
         }
+
         let quorum = parser.quorum.ok_or(WitnessPolicyError::NoQuorum)?;
         let quorum = (quorum != NOBODY).then_some(quorum);
         Ok(Self { logs: parser.logs, witnesses: parser.witnesses, groups: parser.groups, quorum })
@@ -122,11 +125,14 @@ struct WitnessPolicyParser {
 }
 
 impl WitnessPolicyParser {
-    fn line(&mut self, words: &[&str]) -> Result<(), &'static str> {
+    /// Adds the definition on one line of a policy file, which is already split into `tokens`.
+    fn line(&mut self, tokens: &[&str]) -> Result<(), &'static str> {
         if self.logs.len() + self.witnesses.len() + self.groups.len() >= DEFINITIONS_MAX {
             return Err("too many definitions");
         }
-        match words {
+
+        // `log` and `witness` lines may end in a URL, which an offline audit does not need.
+        match tokens {
             ["log", key] | ["log", key, _] => {
                 let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
                 if self.logs.iter().any(|log| log.key == key.key) {
@@ -155,15 +161,21 @@ impl WitnessPolicyParser {
         Ok(())
     }
 
-    fn group(&mut self, name: &str, needed: &str, members: &[&str]) -> Result<(), &'static str> {
-        let needed = match needed {
+    /// Defines a group that counts as a witness once `threshold` of its members do: `all`, `any` or a number.
+    fn group(&mut self, name: &str, threshold: &str, members: &[&str]) -> Result<(), &'static str> {
+        let needed = match threshold {
             "all" => members.len(),
             "any" => 1,
-            number => number.parse().ok().filter(|n: &usize| n.to_string() == number).ok_or("invalid threshold")?,
+            digits => match digits.parse::<usize>() {
+                // Accept only the canonical form, without a sign or leading zeros.
+                Ok(number) if number.to_string() == digits => number,
+                _ => return Err("invalid threshold"),
+            },
         };
         if needed == 0 || needed > members.len() {
             return Err("threshold out of bounds");
         }
+
         for member in members {
             if !self.is_known(member) {
                 return Err("unknown name");
@@ -173,6 +185,7 @@ impl WitnessPolicyParser {
                 return Err("the member already belongs to a group");
             }
         }
+
         self.free(name)?;
         self.groups.insert(name.to_owned(), (needed, members.iter().map(|m| (*m).to_owned()).collect()));
         Ok(())

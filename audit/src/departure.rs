@@ -58,33 +58,45 @@ impl DisposalTracker {
         }
     }
 
-    /// Compares the hub's final declaration with its per-object statements. `gaps` is true if the bundle lacks some of them.
-    pub(crate) fn judge(&self, declared: DestructionStatus, gaps: bool) -> (DisposalCounts, Vec<(Verdict, String)>) {
-        let is_open = |target: &&(LogId, LeafIndex)| !self.destroyed.contains(target) && !self.kept.contains(target);
-        let mut open = self.taken.iter().filter(is_open);
-        let first = open.next();
+    /// Compares the hub's final declaration with its per-object statements. `has_gaps` is true if the bundle lacks some of them.
+    pub(crate) fn judge(
+        &self,
+        declared: DestructionStatus,
+        has_gaps: bool,
+    ) -> (DisposalCounts, Vec<(Verdict, String)>) {
+        let mut unaccounted = self
+            .taken
+            .iter()
+            .filter(|object| !self.destroyed.contains(object) && !self.kept.contains(object))
+            .peekable();
+        let first_unaccounted = unaccounted.peek().copied();
+        // An object that was kept and later destroyed counts as destroyed.
         let kept = self.kept.difference(&self.destroyed).count() as u64;
-        let account = DisposalCounts {
-            destroyed: self.destroyed.len() as u64,
-            kept,
-            unaccounted: open.count() as u64 + u64::from(first.is_some()),
-        };
+        let counts =
+            DisposalCounts { destroyed: self.destroyed.len() as u64, kept, unaccounted: unaccounted.count() as u64 };
+
         let mut faults = Vec::new();
-        if let Some((log, index)) = first {
-            let count = account.unaccounted;
-            let what = format!(
+        if let Some((log, index)) = first_unaccounted {
+            let count = counts.unaccounted;
+            let message = format!(
                 "the hub left without accounting for {count} objects that it received; the first is leaf {index} of log {log}"
             );
-            let is_partial = gaps || self.taken.len() == OBJECTS_MAX;
-            faults.push((if is_partial { Verdict::Incomplete } else { Verdict::Invalid }, what));
+            // The missing statements may exist if the bundle has gaps, or if the tracker was full.
+            let is_partial = has_gaps || self.taken.len() == OBJECTS_MAX;
+            let verdict = if is_partial { Verdict::Incomplete } else { Verdict::Invalid };
+            faults.push((verdict, message));
         }
-        let keeps = declared == DestructionStatus::SomeKept;
-        if keeps != (kept > 0) && !gaps {
-            let declares = if keeps { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
-            let what = format!("CLOSE declares that the hub {declares}, but its statements show that it keeps {kept}");
-            faults.push((Verdict::Invalid, what));
+
+        let declares_kept = declared == DestructionStatus::SomeKept;
+        if declares_kept != (kept > 0) && !has_gaps {
+            let declaration =
+                if declares_kept { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
+            let message =
+                format!("CLOSE declares that the hub {declaration}, but its statements show that it keeps {kept}");
+            faults.push((Verdict::Invalid, message));
         }
-        (account, faults)
+
+        (counts, faults)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Verifies a standalone evidence file, which should prove that a hub signed two histories of its log.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -12,7 +11,6 @@ use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::consortium_id;
-use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::sync::directory::LogDirectory;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
@@ -21,7 +19,7 @@ use sha2::{Digest, Sha256};
 use crate::bundle::Bundle;
 use crate::membership;
 use crate::source::BundleSource;
-use crate::words::chain as words;
+use crate::words::format_error;
 
 pub use self::{EvidenceCheckpoint as Signed, TreeSummary as Tree}; // former names
 
@@ -81,7 +79,7 @@ pub struct TreeSummary {
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<RosterChain, String> {
-    membership::verify_or_explain(&Bundle::open(source).map_err(|error| words(&error))?, consortium)
+    membership::verify_or_explain(&Bundle::open(source).map_err(|error| format_error(&error))?, consortium)
 }
 
 /// Verifies and returns the roster chain of a roster file.
@@ -89,8 +87,8 @@ pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> 
 /// # Errors
 /// Returns a message if the file is malformed or fails verification.
 pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterChain, String> {
-    let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
-    RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(|error| words(&error))
+    let file = RosterFile::from_bytes(bytes).map_err(|error| format_error(&error))?;
+    RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(|error| format_error(&error))
 }
 
 /// Verifies a roster file against the consortium id derived from its own first roster. The caller must check that id.
@@ -98,43 +96,50 @@ pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterCh
 /// # Errors
 /// Returns a message if the file is malformed or fails verification.
 pub fn chain_of_any_file(bytes: &[u8]) -> Result<RosterChain, String> {
-    let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
+    let file = RosterFile::from_bytes(bytes).map_err(|error| format_error(&error))?;
     let founding = file.rosters.first().ok_or("the roster file is empty")?;
-    RosterChain::verify_file(&consortium_id(&founding.body), &file, ANY_TIME, &Verifier).map_err(|error| words(&error))
+    RosterChain::verify_file(&consortium_id(&founding.body), &file, ANY_TIME, &Verifier)
+        .map_err(|error| format_error(&error))
 }
 
-/// Verifies a piece of evidence under a roster chain.
+/// Verifies evidence that a hub signed two histories of its log, with the keys that the rosters in `chain` list.
+///
+/// Malformed or invalid evidence is not an error: the report then says why nothing is proven.
 pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
     let file = HEXLOWER.encode(&Sha256::digest(bytes));
-    let nothing =
+    let unproven =
         EvidenceReport { file, proven: false, reason: None, log: None, checkpoints: Vec::new(), common: None };
+
     let share: EvidenceShare = match codec::decode(bytes, SHARE_BYTES_MAX) {
         Ok(share) => share,
-        Err(error) => return EvidenceReport { reason: Some(words(&error)), ..nothing },
+        Err(error) => return EvidenceReport { reason: Some(format_error(&error)), ..unproven },
     };
-    let listing = |roster: &Arc<VerifiedRoster>| Some((roster.clone(), roster.log(&share.log)?.0.clone()));
-    let listed = chain.in_force().into_iter().rev().find_map(listing);
-    let Some((roster, hub)) = listed else {
+
+    // Name the accused hub as the newest roster that lists its log does.
+    let mut newest_first = chain.in_force().into_iter().rev();
+    let listing = newest_first.find_map(|roster| Some((roster, roster.log(&share.log)?)));
+    let Some((roster, (hub, _))) = listing else {
         let reason = format!("no roster lists the log {}", share.log);
-        return EvidenceReport { reason: Some(reason), ..nothing };
+        return EvidenceReport { reason: Some(reason), ..unproven };
     };
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
-    let Some(known) = directory.log(&share.log) else { return nothing };
+    let Some(known_log) = directory.log(&share.log) else { return unproven };
     let log = Some(AccusedLog {
         id: share.log.to_string(),
-        origin: known.origin.clone(),
+        origin: known_log.origin.clone(),
         country: hub.country.to_string(),
-        domain: hub.domain,
+        domain: hub.domain.clone(),
     });
+
     match membership::judge(chain, &share) {
         Ok(fork) => EvidenceReport {
             proven: true,
             log,
             checkpoints: [&fork.older, &fork.newer].map(EvidenceCheckpoint::of).to_vec(),
             common: fork.common.map(|common| TreeSummary::of(common.size(), common.root())),
-            ..nothing
+            ..unproven
         },
-        Err(reason) => EvidenceReport { reason: Some(reason), log, ..nothing },
+        Err(reason) => EvidenceReport { reason: Some(reason), log, ..unproven },
     }
 }
 
@@ -157,10 +162,12 @@ impl EvidenceReport {
         if let Some(reason) = &self.reason {
             writeln!(out, "because      {reason}")?;
         }
+
         if let Some(log) = &self.log {
             writeln!(out, "log          {} ({} {})", log.origin, log.country, log.domain)?;
             writeln!(out, "log id       {}", log.id)?;
         }
+
         for signed in &self.checkpoints {
             writeln!(out, "signed       {} leaves, root {}, at {}", signed.tree.size, signed.tree.root, signed.time)?;
         }

@@ -145,48 +145,61 @@ impl RetainedLogRecords {
             RetainedData::Object(uuid) if uuid == share.uuid => Some(Box::new(ReleaseReasons::of(table))),
             RetainedData::Object(_) | RetainedData::Rosters | RetainedData::Nothing => return,
         };
+
         let audit = table.audit;
-        let groups = if share.views == 0 { BTreeMap::new() } else { audit.groups_of_recipients() };
-        let portions = groups.into_iter().filter_map(|(classes, hubs)| {
-            let tlp =
-                classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp).max()?;
-            let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
-            let units = runs.map(|run| u64::from(run.count)).sum();
-            Some(ReleasedPortion { hubs: intern(&mut self.hub_sets, hubs.into_iter().collect()), tlp, units })
-        });
-        let mut portions: Vec<ReleasedPortion> = portions.collect();
-        portions.shrink_to_fit();
+        // A release without views reached nobody, whatever its decisions permit.
+        let portions = if share.views == 0 { Vec::new() } else { self.build_portions(audit) };
         let named = intern(&mut self.hub_sets, audit.named.clone());
-        let ReleaseShare { uuid: object, version, .. } = *share;
-        let units = audit.unit_count();
-        let format = None;
-        let message = None;
-        let views = Vec::new();
-        let history = audit.is_history().then(|| HistoryRecord::of_table(table.bytes)).flatten().map(Box::new);
-        let release = ReleaseFacts {
+        let history = if audit.is_history() { HistoryRecord::of_table(table.bytes).map(Box::new) } else { None };
+
+        self.releases.push(ReleaseFacts {
             leaf,
             time,
-            object,
-            version,
-            units,
-            format,
-            message,
+            object: share.uuid,
+            version: share.version,
+            units: audit.unit_count(),
             named,
             portions,
-            views,
             reasons,
             history,
-        };
-        self.releases.push(release);
+            // These three come from the PUBLISH records that follow the RELEASE.
+            format: None,
+            message: None,
+            views: Vec::new(),
+        });
     }
 
-    /// Adds a PUBLISH leaf to the RELEASE at index `release`. `shown` is its label and format, if the bundle reveals them.
-    pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>, message: Option<MatchSummary>) {
-        let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
-        if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
-            release.message = message.filter(|_| release.views.is_empty() || release.message == message);
-            release.views.push((leaf, shown.map(|(tlp, _)| tlp)));
-            if let Some((_, format)) = shown {
+    /// Returns one portion for each group of hubs that get the same part of the object.
+    fn build_portions(&mut self, audit: &ReleaseAudit) -> Vec<ReleasedPortion> {
+        let mut portions = Vec::new();
+        for (classes, hubs) in audit.groups_of_recipients() {
+            let labels = classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp);
+            let Some(tlp) = labels.max() else { continue };
+
+            let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
+            let units = runs.map(|run| u64::from(run.count)).sum();
+            portions.push(ReleasedPortion { hubs: intern(&mut self.hub_sets, hubs.into_iter().collect()), tlp, units });
+        }
+        portions.shrink_to_fit();
+        portions
+    }
+
+    /// Adds a PUBLISH leaf to the RELEASE at index `release`. `revealed` is its label and format, if the bundle reveals them.
+    pub(crate) fn view(
+        &mut self,
+        release: u64,
+        leaf: u64,
+        revealed: Option<(Tlp, &str)>,
+        message: Option<MatchSummary>,
+    ) {
+        let position = self.releases.binary_search_by_key(&release, |release| release.leaf);
+        if let Some(release) = position.ok().and_then(|position| self.releases.get_mut(position)) {
+            // A release counts as a matching message only if all its views carry the same one.
+            let agrees = release.views.is_empty() || release.message == message;
+            release.message = if agrees { message } else { None };
+
+            release.views.push((leaf, revealed.map(|(tlp, _)| tlp)));
+            if let Some((_, format)) = revealed {
                 self.formats.insert(format.into());
                 release.format = self.formats.get(format).cloned();
             }

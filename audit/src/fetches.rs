@@ -11,30 +11,44 @@ use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
 /// Checks every logged attachment download (Fetch record), and adds it to the object's history in the report.
-pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, gathered: &mut ReplayAccumulator) {
+pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, results: &mut ReplayAccumulator) {
     let Some(names) = cx.chain.as_ref().map(HubNameTable::of) else { return };
+
     let mut events = Vec::new();
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
-            let found = ground(replay, fetch, replays);
+            let justification = ground(replay, fetch, replays);
+            let permission = justification.map(|(best, _)| best.standing);
             let hub = names.domain(&fetch.hub);
-            if let Some((verdict, fault)) = fault(replay, fetch, found.map(|(ground, _)| ground.standing)) {
+            if let Some((verdict, fault)) = fault(replay, fetch, permission) {
                 let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
-                gathered.findings.of_leaf(verdict, log, fetch.leaf, what);
+                results.findings.of_leaf(verdict, log, fetch.leaf, what);
             }
-            let Some((FetchJustification { release, .. }, about)) = found else { continue };
+
+            // Without a release, there is no object history to add the fetch to.
+            let Some((FetchJustification { release, .. }, release_log)) = justification else { continue };
             let FetchRecord { leaf, time, .. } = *fetch;
             let what = format!("content served to {hub}");
-            gathered.journeys.about(&about, release, JourneyStep { by: owner.domain.clone(), index: leaf, time, what });
-            let event =
-                LeafEvent { target: release, by: owner.hub, leaf, time, kind: LeafEventKind::Served(fetch.hub) };
-            events.extend((leaf < replay.records.signed_size).then_some((*log, about, event)));
+            results.journeys.about(
+                &release_log,
+                release,
+                JourneyStep { by: owner.domain.clone(), index: leaf, time, what },
+            );
+
+            // Queries may use only leaves that a valid checkpoint covers.
+            if leaf < replay.records.signed_size {
+                let event =
+                    LeafEvent { target: release, by: owner.hub, leaf, time, kind: LeafEventKind::Served(fetch.hub) };
+                events.push((*log, release_log, event));
+            }
         }
     }
-    for (log, about, event) in events {
+
+    // The loop above borrows all replays, so the events can be stored only now.
+    for (log, release_log, event) in events {
         if let Some(replay) = replays.get_mut(&log) {
-            replay.records.facts.event(about, event);
+            replay.records.facts.event(release_log, event);
         }
     }
 }
@@ -53,11 +67,11 @@ fn ground(replay: &LogReplay, fetch: &FetchRecord, replays: &ReplaysByLog) -> Op
 fn fault(
     replay: &LogReplay,
     fetch: &FetchRecord,
-    standing: Option<FetchPermission>,
+    permission: Option<FetchPermission>,
 ) -> Option<(Verdict, &'static str)> {
     // If this log continues an earlier one, the RELEASE may have been lost with the end of that log.
     let is_proven = fetch.is_all_shown && replay.prologue.is_none();
-    match (standing, is_proven) {
+    match (permission, is_proven) {
         (Some(FetchPermission::Given), _) => None,
         (Some(FetchPermission::Withdrawn), true) => Some((Verdict::Invalid, "it had already been withdrawn")),
         (Some(FetchPermission::NotGiven) | None, true) => {

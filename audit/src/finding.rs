@@ -34,21 +34,21 @@ pub struct Findings {
 
 impl Findings {
     /// Adds a finding about a bundle or the consortium as a whole.
-    pub fn of_bundle(&mut self, verdict: Verdict, what: impl Into<String>) {
+    pub fn of_bundle(&mut self, verdict: Verdict, message: impl Into<String>) {
         self.bundles = self.bundles.max(Some(verdict));
-        self.push(verdict, None, None, what.into());
+        self.push(verdict, None, None, message.into());
     }
 
     /// Adds a finding about a log.
-    pub fn of_log(&mut self, verdict: Verdict, log: &LogId, what: impl Into<String>) {
+    pub fn of_log(&mut self, verdict: Verdict, log: &LogId, message: impl Into<String>) {
         self.weigh(verdict, log);
-        self.push(verdict, Some(log), None, what.into());
+        self.push(verdict, Some(log), None, message.into());
     }
 
     /// Adds a finding about a leaf.
-    pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, what: impl Into<String>) {
+    pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, message: impl Into<String>) {
         self.weigh(verdict, log);
-        self.push(verdict, Some(log), Some(index), what.into());
+        self.push(verdict, Some(log), Some(index), message.into());
     }
 
     /// Applies `verdict` to the overall result, even if the affected log is not in scope.
@@ -81,12 +81,12 @@ impl Findings {
         *worst = verdict.max(*worst);
     }
 
-    fn push(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, what: String) {
+    fn push(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
         if self.list.len() >= FINDINGS_MAX {
             self.omitted += 1;
             return;
         }
         let log = log.map(ToString::to_string);
-        self.list.push(Finding { verdict: verdict.name(), log, index, what });
+        self.list.push(Finding { verdict: verdict.name(), log, index, what: message });
     }
 }

@@ -74,6 +74,8 @@ pub fn flip_test(
         // Remove the signature: it would detect every change, so the content checks would go untested.
         memory.0.remove(SIGNATURE_PATH);
     }
+
+    // A changed verdict means something only if the baseline can get worse, and is reproducible.
     let untouched = replay(&memory);
     if untouched.verdict() == Verdict::Invalid {
         return Err(FlipError::Invalid);
@@ -81,6 +83,7 @@ pub fn flip_test(
     if replay(&memory).digest() != untouched.digest() {
         return Err(FlipError::Undetermined);
     }
+
     let mut verdicts = BTreeMap::new();
     let mut unnoticed = Vec::new();
     let mut flips = 0;
@@ -93,41 +96,55 @@ pub fn flip_test(
             unnoticed.push(flip);
         }
     }
+
     let files = memory.0.len() as u64;
     let result = untouched.digest();
     Ok(FlipReport { untouched: untouched.verdict().name(), result, files, flips, verdicts, unnoticed })
 }
 
+/// Chooses the bits to flip: some in every file, then more anywhere until the plan's minimum is reached.
 fn positions(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
     let mut flips = BTreeSet::new();
-    let eligible = |path: &str| !plan.resealed || path != MANIFEST_PATH;
-    let sizes = memory.0.iter().map(|(path, content)| (path, content.len() as u64));
-    let files: Vec<(&String, u64)> = sizes.filter(|(path, len)| eligible(path) && *len > 0).collect();
-    let add = |path: &str, offset: u64, random: &mut SplitMix, flips: &mut BTreeSet<BitFlip>| {
-        flips.insert(BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 });
-    };
+
+    // Resealing rewrites the manifest, so flips in it would test nothing.
+    let mut files = Vec::new();
+    for (path, content) in &memory.0 {
+        let is_resealed_manifest = plan.resealed && path == MANIFEST_PATH;
+        if !is_resealed_manifest && !content.is_empty() {
+            files.push((path, content.len() as u64));
+        }
+    }
+
     for (path, len) in &files {
-        add(path, 0, &mut random, &mut flips);
-        add(path, len - 1, &mut random, &mut flips);
+        flips.insert(choose_bit(path, 0, &mut random));
+        flips.insert(choose_bit(path, len - 1, &mut random));
         for _ in 0..plan.per_file {
             let offset = random.next() % len;
-            add(path, offset, &mut random, &mut flips);
+            flips.insert(choose_bit(path, offset, &mut random));
         }
     }
-    let bytes: u64 = files.iter().map(|(_, len)| len).sum();
+
     // Cap the number of flips, because a tiny bundle may have fewer bits than requested.
-    while (flips.len() as u64) < plan.flips.min(bytes * 4) {
-        let mut at = random.next() % bytes;
+    let total_bytes: u64 = files.iter().map(|(_, len)| len).sum();
+    let target = plan.flips.min(total_bytes * 4);
+    while (flips.len() as u64) < target {
+        // Pick a byte of the whole bundle, and find the file that contains it.
+        let mut offset = random.next() % total_bytes;
         for (path, len) in &files {
-            if at < *len {
-                add(path, at, &mut random, &mut flips);
+            if offset < *len {
+                flips.insert(choose_bit(path, offset, &mut random));
                 break;
             }
-            at -= len;
+            offset -= len;
         }
     }
+
     flips
+}
+
+fn choose_bit(path: &str, offset: u64, random: &mut SplitMix) -> BitFlip {
+    BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 }
 }
 
 fn turn<'m>(memory: &'m InMemoryBundle, flip: &BitFlip, resealed: bool) -> Option<AlteredBundle<'m>> {

@@ -81,16 +81,26 @@ pub(crate) fn shown_until(
     opened: &BTreeSet<LogId>,
     replays: &ReplaysByLog,
 ) -> BTreeMap<HubId, u64> {
-    let of_log = |log: &LogId| {
-        let replay = replays.get(log).filter(|replay| replay.owner.is_some() && opened.contains(log))?;
-        (replay.records.unopened_count == replay.records.counts.erased).then_some(replay.newest.0)
-    };
-    let until = |hub: &HubEntry| hub.logs.iter().try_fold(0, |until, log| Some(of_log(&log.id)?.max(until)));
     let roster = chain.current();
-    roster.hubs().iter().filter_map(|hub| Some((hub.id, until(hub)?))).collect()
+    roster.hubs().iter().filter_map(|hub| Some((hub.id, find_end_of_records(hub, opened, replays)?))).collect()
+}
+
+/// Returns the time of the hub's newest checkpoint, or `None` if private records of any of its logs are missing.
+fn find_end_of_records(hub: &HubEntry, opened: &BTreeSet<LogId>, replays: &ReplaysByLog) -> Option<u64> {
+    let mut end = 0;
+    for log in &hub.logs {
+        let replay = replays.get(&log.id)?;
+        let lacks_only_erased = replay.records.unopened_count == replay.records.counts.erased;
+        if replay.owner.is_none() || !opened.contains(&log.id) || !lacks_only_erased {
+            return None;
+        }
+        end = end.max(replay.newest.0);
+    }
+    Some(end)
 }
 
 impl AuditHistory {
+    /// Joins the replayed logs into one history. `opened` lists the logs whose private records are available.
     pub(crate) fn join(
         chain: RosterChain,
         policies: BundleSet,
@@ -99,14 +109,19 @@ impl AuditHistory {
         transfers: TransferLedger,
         partners: Vec<Self>,
     ) -> Self {
-        let mut logs = BTreeMap::new();
         let complete = shown_until(&chain, opened, &replays);
+
+        let mut logs = BTreeMap::new();
         let mut events: BTreeMap<LogId, Vec<LeafEvent>> = BTreeMap::new();
         for (log, replay) in replays {
-            let (Some(owner), records) = (replay.owner, replay.records) else { continue };
-            for (about, list) in records.facts.events {
-                events.entry(about).or_default().extend(list);
+            let Some(owner) = replay.owner else { continue };
+            let records = replay.records;
+
+            // A receipt is in the recipient's log, but belongs to the history of the sender's.
+            for (target_log, log_events) in records.facts.events {
+                events.entry(target_log).or_default().extend(log_events);
             }
+
             if !opened.contains(&log) {
                 continue;
             }
@@ -116,10 +131,13 @@ impl AuditHistory {
             let history = LogHistory { id: log, hub: owner.hub, is_audited, releases, recipients, events: Vec::new() };
             logs.insert(log, history);
         }
+
+        // Events are looked up by binary search on the leaf that they refer to.
         for (log, history) in &mut logs {
             history.events = events.remove(log).unwrap_or_default();
             history.events.sort_by_key(|event| (event.target, event.time));
         }
+
         Self { complete, names: HubNameTable::of(&chain), chain, policies, logs, transfers, partners }
     }
 
@@ -135,7 +153,7 @@ impl AuditHistory {
         for hub in self.names.all().iter().filter_map(|hub| roster.hub(hub)) {
             let absent: Vec<_> = hub.logs.iter().filter(|log| !self.logs.contains_key(&log.id)).collect();
             if absent.len() == hub.logs.len() {
-                missing.push(self.names.short(&hub.id).to_owned());
+                missing.push(self.names.short_name(&hub.id).to_owned());
             } else {
                 missing.extend(absent.iter().map(|log| log.origin.clone()));
             }
@@ -144,7 +162,7 @@ impl AuditHistory {
     }
 
     /// Returns the hubs whose releases were audited, sorted by name. Only for these is the absence of a release meaningful.
-    pub(crate) fn senders(&self) -> Vec<HubId> {
+    pub(crate) fn audited_hubs(&self) -> Vec<HubId> {
         let mut hubs = self.names.all();
         hubs.retain(|hub| self.logs.values().any(|log| log.is_audited && log.hub == *hub));
         hubs
@@ -168,7 +186,36 @@ impl AuditHistory {
 
     /// Returns the copies of a release: those of its recipients, and those of any other hub that logged a receipt.
     pub(crate) fn holdings<'h>(&'h self, log: &'h LogHistory, release: &'h ReleaseFacts) -> Vec<RecipientCopy<'h>> {
-        let new = |hub, tlp, units: Option<u64>| RecipientCopy {
+        let mut copies = BTreeMap::new();
+        for portion in &release.portions {
+            for &hub in portion.hubs.iter() {
+                copies.insert(hub, self.new_copy(release, hub, portion.tlp, Some(portion.units)));
+            }
+        }
+
+        // If the bundle lacks a PUBLISH record, assume that it had the release's strictest label.
+        let strictest = release.tlp().unwrap_or(Tlp::Red);
+        for &(view, tlp) in &release.views {
+            self.apply_view_events(&mut copies, log, release, view, tlp.unwrap_or(strictest));
+        }
+
+        // A hub that still holds a withdrawn copy has logged no reaction to the withdrawal.
+        let mut copies: Vec<RecipientCopy<'_>> = copies.into_values().collect();
+        for copy in &mut copies {
+            if let Some((time, _)) = copy.withdrawn
+                && matches!(copy.state, CopyState::Received | CopyState::Held)
+            {
+                copy.state = self.state_without_statement(&copy.hub, time, CopyState::Unanswered);
+            }
+        }
+
+        copies.sort_by_key(|copy| self.names.short_name(&copy.hub));
+        copies
+    }
+
+    /// Creates a copy with no events yet. `units` is `None` if the release gives the hub nothing.
+    fn new_copy<'h>(&self, release: &ReleaseFacts, hub: HubId, tlp: Tlp, units: Option<u64>) -> RecipientCopy<'h> {
+        RecipientCopy {
             hub,
             tlp,
             units,
@@ -180,47 +227,52 @@ impl AuditHistory {
             destroyed: None,
             kept_on: None,
             state: self.state_without_statement(&hub, release.time, CopyState::NoReceipt),
-        };
-        let mut holdings = BTreeMap::new();
-        for portion in &release.portions {
-            holdings.extend(portion.hubs.iter().map(|hub| (*hub, new(*hub, portion.tlp, Some(portion.units)))));
         }
-        // If the bundle lacks a PUBLISH record, assume that it had the release's strictest label.
-        let strictest = release.tlp().unwrap_or(Tlp::Red);
-        for (leaf, tlp) in &release.views {
-            let may_have =
-                |hub: &HubId| log.recipients.get(leaf).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub));
+    }
+
+    /// Updates `copies` with the withdrawals, receipts and erasures of the view published at leaf `view`.
+    fn apply_view_events<'h>(
+        &self,
+        copies: &mut BTreeMap<HubId, RecipientCopy<'h>>,
+        log: &'h LogHistory,
+        release: &ReleaseFacts,
+        view: u64,
+        tlp: Tlp,
+    ) {
+        let is_withdrawn = log
+            .events_about(view)
+            .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));
+
+        for event in log.events_about(view) {
             // A supersession asks for no destruction, so a withdrawal's delay must not count from it.
-            let is_withdrawn = log
-                .events_about(*leaf)
-                .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));
-            for event in log.events_about(*leaf).filter(|event| !(is_withdrawn && is_supersession(event))) {
-                if let LeafEventKind::Withdrawn(class, _) = event.kind {
-                    for holding in holdings.values_mut().filter(|holding| may_have(&holding.hub)) {
-                        holding.withdrawn = Some((holding.withdrawn.map_or(event.time, |(first, _)| first), class));
-                    }
-                    continue;
-                }
-                if matches!(event.kind, LeafEventKind::Received(..)) {
-                    let tlp = tlp.unwrap_or(strictest);
-                    let holding = holdings.entry(event.by).or_insert_with(|| new(event.by, tlp, None));
-                    if !may_have(&event.by) {
-                        (holding.tlp, holding.units, holding.is_decided) = (holding.tlp.max(tlp), None, false);
+            if is_withdrawn && is_supersession(event) {
+                continue;
+            }
+
+            match event.kind {
+                LeafEventKind::Withdrawn(reason, _) => {
+                    for copy in copies.values_mut().filter(|copy| log.may_receive(view, &copy.hub)) {
+                        let first_time = copy.withdrawn.map_or(event.time, |(time, _)| time);
+                        copy.withdrawn = Some((first_time, reason));
                     }
                 }
-                if let Some(holding) = holdings.get_mut(&event.by) {
-                    holding.note(event);
+                LeafEventKind::Received(..) => {
+                    let copy = copies.entry(event.by).or_insert_with(|| self.new_copy(release, event.by, tlp, None));
+                    if !log.may_receive(view, &event.by) {
+                        // The hub got a view that was meant for others, so the decision no longer describes its copy.
+                        copy.tlp = copy.tlp.max(tlp);
+                        copy.units = None;
+                        copy.is_decided = false;
+                    }
+                    copy.note(event);
+                }
+                _ => {
+                    if let Some(copy) = copies.get_mut(&event.by) {
+                        copy.note(event);
+                    }
                 }
             }
         }
-        let mut holdings: Vec<RecipientCopy<'_>> = holdings.into_values().collect();
-        for holding in &mut holdings {
-            if let (Some((time, _)), CopyState::Received | CopyState::Held) = (holding.withdrawn, holding.state) {
-                holding.state = self.state_without_statement(&holding.hub, time, CopyState::Unanswered);
-            }
-        }
-        holdings.sort_by_key(|holding| self.names.short(&holding.hub));
-        holdings
     }
 }
 
@@ -230,6 +282,11 @@ fn is_supersession(event: &LeafEvent) -> bool {
 }
 
 impl LogHistory {
+    /// Whether `hub` is a permitted recipient of a view. True if the recipients are unknown.
+    fn may_receive(&self, view: u64, hub: &HubId) -> bool {
+        self.recipients.get(&view).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub))
+    }
+
     /// Returns the events that refer to a release or its views.
     pub(crate) fn events_of<'h>(&'h self, release: &'h ReleaseFacts) -> impl Iterator<Item = &'h LeafEvent> {
         let leaves = release.views.iter().map(|(leaf, _)| *leaf).chain([release.leaf]);
@@ -256,14 +313,15 @@ impl<'h> RecipientCopy<'h> {
         let mut state = self.state;
         match &event.kind {
             LeafEventKind::Received(outcome, _) => {
-                let stated = match outcome {
+                let receipt_state = match outcome {
                     ReceiptOutcome::Admitted => CopyState::Received,
                     ReceiptOutcome::Held => CopyState::Held,
                     ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => CopyState::Refused,
                 };
+
                 // A copy that is held for review is later accepted or rejected, so that state may be overwritten.
-                if self.received.is_none() || state == CopyState::Held || stated == CopyState::Received {
-                    state = stated;
+                if self.received.is_none() || state == CopyState::Held || receipt_state == CopyState::Received {
+                    state = receipt_state;
                 }
                 self.received.get_or_insert(event.time);
             }
@@ -272,6 +330,8 @@ impl<'h> RecipientCopy<'h> {
             LeafEventKind::Destroyed(_) => self.destroyed = self.destroyed.or(Some(event.time)),
             LeafEventKind::Withdrawn(..) | LeafEventKind::Served(_) => {}
         }
+
+        // What the hub later did with its copy outranks how it received it.
         self.state = match (self.destroyed, self.kept_on, self.stopped) {
             (Some(_), ..) => CopyState::Destroyed,
             (None, Some(_), _) => CopyState::Kept,

@@ -14,7 +14,7 @@ use crate::vkey;
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn policy_lines(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<String, String> {
-    let bundle = Bundle::open(source).map_err(|e| crate::words::chain(&e))?;
+    let bundle = Bundle::open(source).map_err(|e| crate::words::format_error(&e))?;
     let roster = membership::verify_or_explain(&bundle, consortium)?.current();
     let mut out = format!("# consortium {consortium}, roster version {}\n", roster.version());
     for hub in roster.active_hubs() {

@@ -70,40 +70,56 @@ impl AuditUsageError {
     }
 }
 
+/// Opens the bundle directory or tar archive at `path`. For anything else, the error says what to do instead.
 pub(crate) fn locate(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
-    let failed = |error: std::io::Error| match error.kind() {
+    let metadata = std::fs::metadata(path).map_err(|error| io_error(path, &error))?;
+
+    if metadata.is_dir() {
+        return match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
+            Ok(_) => Ok(Box::new(DirectoryBundle::new(path))),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                let cause = format!("is not a bundle: it has no {MANIFEST_PATH}");
+                Err(AuditUsageError::new(path, cause, hint(path)))
+            }
+            Err(error) => Err(io_error(path, &error)),
+        };
+    }
+
+    if metadata.is_file() {
+        let header = read_first_block(path).map_err(|error| io_error(path, &error))?;
+        let is_tar = has_magic(&header, TAR);
+
+        // A tar file starts with a file name, which may look like another format's magic bytes.
+        if !is_tar && COMPRESSED.into_iter().any(|format| has_magic(&header, format)) {
+            return Err(AuditUsageError::new(path, "is an archive in another format than plain tar", UNPACK));
+        }
+        if is_tar || path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")) {
+            return open_archive(path);
+        }
+    }
+
+    Err(AuditUsageError::new(path, "is a file, and not a tar archive", hint(path)))
+}
+
+fn read_first_block(path: &Path) -> std::io::Result<Vec<u8>> {
+    let mut block = Vec::new();
+    std::fs::File::open(path)?.take(512).read_to_end(&mut block)?;
+    Ok(block)
+}
+
+fn has_magic(header: &[u8], (offset, magic): (usize, &[u8])) -> bool {
+    header.get(offset..).is_some_and(|rest| rest.starts_with(magic))
+}
+
+fn io_error(path: &Path, error: &std::io::Error) -> AuditUsageError {
+    match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => AuditUsageError::new(
             path,
             "does not exist",
             "check the path; a bundle is the archive or directory that `cresset export` wrote",
         ),
         kind => AuditUsageError::new(path, format_args!("cannot be read: {kind}"), PERMISSIONS),
-    };
-    let metadata = std::fs::metadata(path).map_err(failed)?;
-    if metadata.is_dir() {
-        match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
-            Ok(_) => return Ok(Box::new(DirectoryBundle::new(path))),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(failed(error)),
-        }
-    } else if metadata.is_file() {
-        let mut start = Vec::new();
-        std::fs::File::open(path).and_then(|file| file.take(512).read_to_end(&mut start)).map_err(failed)?;
-        let has = |(at, magic): (usize, &[u8])| start.get(at..).is_some_and(|rest| rest.starts_with(magic));
-        // A tar file starts with a file name, which may look like another format's magic bytes.
-        if !has(TAR) && COMPRESSED.into_iter().any(has) {
-            return Err(AuditUsageError::new(path, "is an archive in another format than plain tar", UNPACK));
-        }
-        if has(TAR) || path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")) {
-            return open_archive(path);
-        }
     }
-    let cause = if metadata.is_dir() {
-        format!("is not a bundle: it has no {MANIFEST_PATH}")
-    } else {
-        "is a file, and not a tar archive".to_owned()
-    };
-    Err(AuditUsageError::new(path, cause, hint(path)))
 }
 
 fn hint(path: &Path) -> String {
@@ -114,6 +130,7 @@ fn hint(path: &Path) -> String {
     if !below.is_empty() {
         return format!("name the bundles in it: {}", below.join(" "));
     }
+
     let absolute = std::fs::canonicalize(path).unwrap_or_default();
     match absolute.ancestors().find(|parent| parent.join(MANIFEST_PATH).is_file()) {
         Some(bundle) => format!("name the whole bundle: {}", bundle.display()),
@@ -123,7 +140,8 @@ fn hint(path: &Path) -> String {
 }
 
 fn bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
-    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten().take(ENTRIES_MAX) {
+    let Ok(entries) = std::fs::read_dir(directory) else { return };
+    for entry in entries.flatten().take(ENTRIES_MAX) {
         let path = entry.path();
         if path.join(MANIFEST_PATH).is_file() {
             found.push(path.display().to_string());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{HubId, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundleError, BundledLog, LogPaths, Sidecar, decode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::{NoteError, SignedCheckpoint};
@@ -13,7 +13,7 @@ use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration, log_id_of
 use cresset_protocol::log::public::GenesisShare;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
-use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry};
+use cresset_protocol::membership::roster::{HubStatus, LogEntry};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
 
@@ -23,7 +23,7 @@ use crate::membership::log_entry;
 use crate::records::{RecordChecker, RecordsReplay};
 use crate::tiles::{TreeBuilder, TreeReplayError, raw_leaves};
 use crate::verdict::Verdict;
-use crate::words::chain;
+use crate::words::format_error;
 
 pub(crate) type ReplaysByLog = BTreeMap<LogId, LogReplay>;
 
@@ -50,17 +50,17 @@ pub(crate) fn replay<'a>(
     cx: &ReplayContext<'a>,
     bundle: &'a Bundle<'a>,
     listed: &BundledLog,
-    gathered: &mut ReplayAccumulator,
+    accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
-    match LogReplayer::start(cx, bundle, listed, gathered).and_then(|replay| replay.run(gathered)) {
+    match LogReplayer::start(cx, bundle, listed, accumulator).and_then(|replay| replay.run(accumulator)) {
         Ok(replay) => Some(replay),
         Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
-            gathered.findings.of_log(fault.verdict(), &listed.log, chain(&fault));
-            gathered.findings.weigh_in_any_scope(fault.verdict());
+            accumulator.findings.of_log(fault.verdict(), &listed.log, format_error(&fault));
+            accumulator.findings.weigh_in_any_scope(fault.verdict());
             None
         }
         Err(fault) => {
-            gathered.findings.of_log(Verdict::Invalid, &listed.log, chain(&fault));
+            accumulator.findings.of_log(Verdict::Invalid, &listed.log, format_error(&fault));
             None
         }
     }
@@ -82,11 +82,13 @@ struct LogReplayer<'a, 'c> {
 }
 
 impl<'a, 'c> LogReplayer<'a, 'c> {
+    /// Prepares the replay of a log, after checking the manifest in its first leaf against the bundle and the
+    /// roster.
     fn start(
         cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
         listed: &BundledLog,
-        gathered: &mut ReplayAccumulator,
+        accumulator: &mut ReplayAccumulator,
     ) -> Result<Self, LogReplayError> {
         let paths = LogPaths(listed.log);
         let manifest = genesis(bundle, listed)?;
@@ -96,56 +98,57 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         if manifest.origin != listed.origin || !manifest.is_coherent() {
             return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
         }
-        let rostered = cx.chain.as_ref().and_then(|chain| log_entry(chain, &listed.log));
+
+        let roster_entry = cx.chain.as_ref().and_then(|chain| log_entry(chain, &listed.log));
         let mut owner = None;
         let mut entry = None;
-        if let Some((hub, log)) = rostered {
-            let first = log.keys.first().map(|period| &period.keys);
-            if log.origin != listed.origin.as_str() || hub.id != manifest.hub || first != Some(&manifest.keys) {
+        if let Some((hub, log)) = roster_entry {
+            // Keys may be rotated later, so the manifest must match the first ones.
+            let first_keys = log.keys.first().map(|period| &period.keys);
+            if log.origin != listed.origin.as_str() || hub.id != manifest.hub || first_keys != Some(&manifest.keys) {
                 return Err(LogReplayError::Genesis("its manifest does not match the roster"));
             }
-            let current = cx.chain.as_ref().map(RosterChain::current);
-            let is_active = |hub: &HubEntry| {
-                hub.status == HubStatus::Active && hub.current_log().is_some_and(|log| log.id == listed.log)
-            };
-            let active = current.and_then(|roster| roster.hub(&hub.id).map(is_active));
+
             owner = Some(LogOwner {
                 hub: hub.id,
                 domain: hub.domain.clone(),
                 country: hub.country.to_string(),
-                active: active.unwrap_or(false),
+                active: cx.chain.as_ref().is_some_and(|chain| is_active_log(chain, &hub.id, &listed.log)),
             });
             entry = Some(log.clone());
         } else if cx.chain.is_some() {
-            gathered.findings.of_log(Verdict::Unanchored, &listed.log, "no roster of the consortium lists this log");
+            accumulator.findings.of_log(Verdict::Unanchored, &listed.log, "no roster of the consortium lists this log");
         }
+
         let tree = TreeBuilder::new(bundle, paths);
         let listed = listed.clone();
         Ok(Self { cx, bundle, listed, paths, manifest, entry, owner, tree, checkpoints: 0, newest: None, late: None })
     }
 
-    fn run(mut self, gathered: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
+    /// Replays every leaf: rebuilds the Merkle tree, verifies each checkpoint against it, and checks the leaf's
+    /// record.
+    fn run(mut self, accumulator: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
         let prefix = format!("logs/{}/checkpoints/", self.listed.log);
         let mut checkpoints = self.bundle.below(&prefix).map(str::to_owned).peekable();
         let prologue = self.manifest.prologue.clone();
         let mut records =
-            RecordChecker::new(self.cx, self.bundle, &self.listed, self.owner.clone(), prologue, gathered);
+            RecordChecker::new(self.cx, self.bundle, &self.listed, self.owner.clone(), prologue, accumulator);
+
+        // Leaves are stored in files of up to `TILE_WIDTH`. A sidecar file holds the records that they commit to.
         for (number, width) in leaf_bundles(self.listed.size) {
             let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
             let leaves = decode_leaves(&bytes)?;
             if leaves.len() as u64 != width {
                 return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
             }
-            let sidecar = self.bundle.read(&self.paths.sidecar(number, width))?;
-            let sidecar = sidecar.map(|bytes| Sidecar::decode(&bytes)).transpose()?;
-            if sidecar.iter().flat_map(|sidecar| &sidecar.items).any(|item| u64::from(item.position) >= width) {
-                return Err(LogReplayError::Layout(BundleError::Sidecar));
-            }
+            let sidecar = self.read_sidecar(number, width)?;
+
             for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(raw_leaves(&bytes))) {
                 self.tree.append(raw)?;
                 while let Some(path) = checkpoints.next_if(|path| size_of(path) == Some(self.tree.size())) {
                     self.checkpoint(&path)?;
                 }
+
                 let index = number * TILE_WIDTH + u64::from(position);
                 let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
                 records.take(index, leaf, item, &self.tree)?;
@@ -155,19 +158,13 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             }
             self.cx.progress.advance(width);
         }
+
         if let Some(path) = checkpoints.next() {
             return Err(LogReplayError::StrayCheckpoint(path));
         }
         self.tree.finish()?;
-        let newest = self.bundle.require(&self.paths.checkpoint())?;
-        let (checkpoint, note) = self.newest.take().ok_or(LogReplayError::NoCheckpoint)?;
-        let covered = checkpoint.checkpoint.size;
-        if self.late.as_ref() == Some(&newest) {
-            let what = format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
-            records.gathered.findings.of_log(Verdict::Incomplete, &self.listed.log, what);
-        } else if note != newest || covered != self.listed.size {
-            return Err(LogReplayError::NoCheckpoint);
-        }
+        let checkpoint = self.take_final_checkpoint(records.accumulator)?;
+
         let keys = self.keys_at(checkpoint.timestamp).cloned().unwrap_or_else(|| self.manifest.keys.clone());
         let records = records.finish()?;
         Ok(LogReplay {
@@ -184,27 +181,63 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         })
     }
 
+    /// Reads the sidecar of a bundle of `width` leaves, if there is one.
+    fn read_sidecar(&self, number: u64, width: u64) -> Result<Option<Sidecar>, LogReplayError> {
+        let Some(bytes) = self.bundle.read(&self.paths.sidecar(number, width))? else { return Ok(None) };
+        let sidecar = Sidecar::decode(&bytes)?;
+        if sidecar.items.iter().any(|item| u64::from(item.position) >= width) {
+            return Err(LogReplayError::Layout(BundleError::Sidecar));
+        }
+        Ok(Some(sidecar))
+    }
+
+    /// Returns the newest verified checkpoint. It must be the log's `checkpoint` file and cover all leaves, unless that
+    /// file was signed with superseded keys: then the log is reported as incomplete.
+    fn take_final_checkpoint(
+        &mut self,
+        accumulator: &mut ReplayAccumulator,
+    ) -> Result<SignedCheckpoint, LogReplayError> {
+        let final_note = self.bundle.require(&self.paths.checkpoint())?;
+        let (checkpoint, note) = self.newest.take().ok_or(LogReplayError::NoCheckpoint)?;
+
+        let covered = checkpoint.checkpoint.size;
+        if self.late.as_ref() == Some(&final_note) {
+            let message =
+                format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
+            accumulator.findings.of_log(Verdict::Incomplete, &self.listed.log, message);
+        } else if note != final_note || covered != self.listed.size {
+            return Err(LogReplayError::NoCheckpoint);
+        }
+        Ok(checkpoint)
+    }
+
     /// Verifies that a checkpoint is signed with both keys valid at its time, and covers exactly the leaves read so far.
     fn checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
-        let refused = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
+        let note_error = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
         let bytes = self.bundle.require(path)?;
-        let note = std::str::from_utf8(&bytes).map_err(|_| refused(NoteError::Checkpoint))?;
-        let (_, time) = SignedCheckpoint::claims(note).map_err(refused)?;
+        let note = std::str::from_utf8(&bytes).map_err(|_| note_error(NoteError::Checkpoint))?;
+
+        // The time is not verified yet. It only selects the keys, whose signatures then cover it.
+        let (_, time) = SignedCheckpoint::claims(note).map_err(note_error)?;
         let keys = self.keys_at(time).ok_or_else(|| LogReplayError::NoKeys { path: path.to_owned(), time })?;
+
+        // A checkpoint under superseded keys proves nothing, but does not make the log invalid either.
         let signed = match SignedCheckpoint::open(note, &self.listed.origin, keys, &Verifier) {
             Err(_) if self.is_signed_with_expired_keys(note, time) => {
                 self.late = Some(bytes);
                 return Ok(());
             }
-            signed => signed.map_err(refused)?,
+            signed => signed.map_err(note_error)?,
         };
         if self.is_backdated(time) {
             self.late = Some(bytes);
             return Ok(());
         }
+
         if signed.checkpoint.size.0 != self.tree.size() || signed.checkpoint.root != self.tree.root()? {
             return Err(LogReplayError::Root(path.to_owned()));
         }
+
         self.checkpoints += 1;
         self.newest = Some((signed, bytes));
         Ok(())
@@ -212,8 +245,9 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
 
     /// Whether a checkpoint extends the log with superseded keys. Someone who stole the old keys could backdate checkpoints.
     fn is_backdated(&self, time: UnixSeconds) -> bool {
-        let known = self.newest.as_ref().zip(self.entry.as_ref());
-        known.is_some_and(|((newest, _), entry)| !LogKeyPeriod::may_extend(&entry.keys, newest.timestamp, time))
+        let Some((newest, _)) = &self.newest else { return false };
+        let Some(entry) = &self.entry else { return false };
+        !LogKeyPeriod::may_extend(&entry.keys, newest.timestamp, time)
     }
 
     /// Whether a checkpoint was signed with expired keys, as by a hub that missed a key change. Such a checkpoint is ignored.
@@ -232,6 +266,13 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     }
 }
 
+/// Whether the current roster lists `hub` as active, and `log` as its current log.
+fn is_active_log(chain: &RosterChain, hub: &HubId, log: &LogId) -> bool {
+    let roster = chain.current();
+    let Some(hub) = roster.hub(hub) else { return false };
+    hub.status == HubStatus::Active && hub.current_log().is_some_and(|current| current.id == *log)
+}
+
 fn size_of(path: &str) -> Option<u64> {
     path.rsplit('/').next()?.parse().ok()
 }
@@ -242,11 +283,13 @@ fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogR
     let Some((number, width)) = leaf_bundles(listed.size).next() else {
         return Err(LogReplayError::Genesis("it has no leaves"));
     };
+
     let sidecar = Sidecar::decode(&bundle.require(&paths.sidecar(number, width))?)?;
     let opening = sidecar.get(0).and_then(|item| item.opening.as_ref());
     let opening = opening.ok_or(LogReplayError::Genesis("the commitment opening of its first leaf is missing"))?;
     let share: GenesisShare = codec::decode(&opening.share, SHARE_BYTES_MAX)
         .map_err(|_| LogReplayError::Genesis("its first leaf is not a GENESIS"))?;
+
     if log_id_of(&share.manifest) != listed.log {
         return Err(LogReplayError::Genesis("its manifest belongs to another log"));
     }

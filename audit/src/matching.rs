@@ -31,10 +31,12 @@ impl MatchSummary {
         if share.media_type != MEDIA_TYPE || marking.tlp != Tlp::AmberStrict || marking.purposes.len() != 1 {
             return None;
         }
+
         let name = marking.purposes.first()?.strip_prefix("match-")?;
         let kind = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal]
             .into_iter()
             .find(|kind| kind.name() == name)?;
+
         // Padding to a power of two doubles the count twice (for fixed fields, then system leaves): 16 elements give 64.
         let attributes = share.padded_count / 4;
         let size = match kind {

@@ -17,18 +17,22 @@ use cresset_protocol::sync::directory::{KnownLog, LogDirectory};
 use crate::bundle::Bundle;
 use crate::finding::Findings;
 use crate::verdict::Verdict;
-use crate::words::chain as words;
+use crate::words::format_error;
 
 /// Verifies the rosters of a bundle. `None` if there is none, or version 0 is not the consortium's.
 pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &mut Findings) -> Option<RosterChain> {
     let mut chain: Option<RosterChain> = None;
     for path in bundle.below("roster/") {
-        let next = chain.as_ref().map_or(RosterVersion(0), |chain| RosterVersion(chain.current().version().0 + 1));
+        let next = match &chain {
+            Some(chain) => RosterVersion(chain.current().version().0 + 1),
+            None => RosterVersion(0),
+        };
         // Conflicting rosters sort right after the first roster of their version, so they do not trigger this gap check.
         if path > roster_path(next).as_str() {
             findings.of_bundle(Verdict::Incomplete, format!("roster version {next} is not in the bundle"));
             break;
         }
+
         match take(bundle, path, consortium, chain.take()) {
             Ok(longer) => chain = Some(longer),
             Err(reason) => {
@@ -37,14 +41,15 @@ pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &
             }
         }
     }
+
     match &chain {
         None => {
             findings.of_bundle(Verdict::Unanchored, "the bundle has no roster chain that starts from the consortium id")
         }
         Some(chain) if chain.is_disputed() => {
             let version = chain.current().version();
-            let what = format!("unresolved conflict: several rosters of version {version}, each signed by a quorum");
-            findings.of_bundle(Verdict::Diverged, what);
+            let message = format!("unresolved conflict: several rosters of version {version}, each signed by a quorum");
+            findings.of_bundle(Verdict::Diverged, message);
         }
         Some(_) => {}
     }
@@ -58,27 +63,31 @@ pub(crate) fn verify_or_explain(bundle: &Bundle<'_>, consortium: &ConsortiumId) 
     chain.ok_or_else(|| findings.into_parts().0.into_iter().next().map(|finding| finding.what).unwrap_or_default())
 }
 
+/// Verifies the roster file at `path` and appends it to `chain`. Without a chain, it must be the founding roster.
 fn take(
     bundle: &Bundle<'_>,
     path: &str,
     consortium: &ConsortiumId,
     chain: Option<RosterChain>,
 ) -> Result<RosterChain, String> {
+    // The verifier has no clock, so it judges rosters at the time of the export.
     let now = bundle.manifest().created;
     let bytes = bundle.require(path).map_err(|e| e.to_string())?;
     let signed: SignedRoster = codec::decode(&bytes, ROSTER_FRAME_BYTES_MAX).map_err(|e| e.to_string())?;
+
     let Some(mut chain) = chain else {
         return RosterChain::found(consortium, &signed, &Verifier).map_err(|e| e.to_string());
     };
     let accepted = chain.accept(&signed, now, &Verifier).map_err(|e| e.to_string())?;
-    let first = roster_path(chain.current().version());
+    let expected_path = roster_path(chain.current().version());
+
     // The file name must match the roster's version, or it could hide a missing version.
+    // A conflicting roster (twin) has the same stem, followed by its number.
+    let has_expected_stem = expected_path.strip_suffix("cbor").is_some_and(|stem| path.starts_with(stem));
     match accepted {
         RosterAcceptance::Known | RosterAcceptance::Rescued(_) => Err("duplicate roster".to_owned()),
-        RosterAcceptance::Newer(_) if path == first => Ok(chain),
-        RosterAcceptance::Twin(_) if first.strip_suffix("cbor").is_some_and(|version| path.starts_with(version)) => {
-            Ok(chain)
-        }
+        RosterAcceptance::Newer(_) if path == expected_path => Ok(chain),
+        RosterAcceptance::Twin(_) if has_expected_stem => Ok(chain),
         RosterAcceptance::Newer(_) | RosterAcceptance::Twin(_) => {
             Err("the roster's version does not match the file name".to_owned())
         }
@@ -119,19 +128,20 @@ pub(crate) fn log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<(&'c 
 /// # Errors
 /// Returns the error message for the newest of those rosters.
 pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<ProvenFork, String> {
-    let listed = |roster: &Arc<VerifiedRoster>| {
+    let find_log = |roster: &Arc<VerifiedRoster>| {
         LogDirectory::from_roster(roster.consortium(), roster.body()).log(&share.log).cloned()
     };
-    let mut versions: Vec<KnownLog> = chain.in_force().into_iter().filter_map(listed).collect();
+    let mut versions: Vec<KnownLog> = chain.in_force().into_iter().filter_map(find_log).collect();
     versions.dedup();
-    let mut refused = None;
+
+    let mut first_error = None;
     for known in versions.iter().rev() {
         match known.verify_evidence(share, &Verifier) {
             Ok((fork, _)) => return Ok(fork),
-            Err(error) => refused = refused.or(Some(words(&error))),
+            Err(error) => first_error = first_error.or(Some(format_error(&error))),
         }
     }
-    Err(refused.unwrap_or_else(|| format!("no roster lists the log {}", share.log)))
+    Err(first_error.unwrap_or_else(|| format!("no roster lists the log {}", share.log)))
 }
 
 /// Whether the keys in a key-change record are valid at `at` in the roster that it names. True if that roster is missing.

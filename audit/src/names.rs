@@ -33,13 +33,13 @@ impl HubNameTable {
     }
 
     /// The country code, or the domain where a country has had several hubs.
-    pub(crate) fn short(&self, hub: &HubId) -> &str {
+    pub(crate) fn short_name(&self, hub: &HubId) -> &str {
         self.0.get(hub).map_or(UNLISTED, |name| if name.is_only_one_of_country { &name.country } else { &name.domain })
     }
 
-    /// Like [`Self::short`], but with the country's full name.
-    pub(crate) fn long(&self, hub: &HubId) -> &str {
-        let short = self.short(hub);
+    /// Like [`Self::short_name`], but with the country's full name.
+    pub(crate) fn long_name(&self, hub: &HubId) -> &str {
+        let short = self.short_name(hub);
         cresset_cli::country::name(short).unwrap_or(short)
     }
 
@@ -50,19 +50,19 @@ impl HubNameTable {
     /// All hubs, sorted by short name.
     pub(crate) fn all(&self) -> Vec<HubId> {
         let mut hubs: Vec<HubId> = self.0.keys().copied().collect();
-        hubs.sort_by_key(|hub| self.short(hub));
+        hubs.sort_by_key(|hub| self.short_name(hub));
         hubs
     }
 
     /// Resolves country codes, domains or ids to hubs.
-    pub(crate) fn find(&self, typed: &[String]) -> Result<Vec<HubId>, String> {
+    pub(crate) fn find(&self, names: &[String]) -> Result<Vec<HubId>, String> {
         let mut found = Vec::new();
-        for text in typed {
-            let fits = |(id, name): &(&HubId, &HubNameEntry)| {
+        for text in names {
+            let is_match = |(id, name): &(&HubId, &HubNameEntry)| {
                 [&name.country, &name.domain, &id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(text))
             };
             let before = found.len();
-            found.extend(self.0.iter().filter(fits).map(|(id, _)| *id));
+            found.extend(self.0.iter().filter(is_match).map(|(id, _)| *id));
             if found.len() == before {
                 let known: Vec<String> =
                     self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();

@@ -20,6 +20,7 @@ pub(crate) enum Notice {
 pub(crate) fn collect(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
     let mut logs: Vec<&LogReplay> = replays.values().filter(|log| cx.scope.contains(&log.listed.log)).collect();
     logs.sort_by_key(|log| log.listed.origin.to_string());
+
     let mut notices = Vec::new();
     for log in &logs {
         let silences = log.records.silences.iter();
@@ -30,6 +31,7 @@ pub(crate) fn collect(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Not
         }));
     }
     notices.extend(cx.chain.iter().flat_map(|chain| expired_rosters(chain, &logs)));
+
     notices.retain(|notice| {
         let (Notice::Silence { from, until, .. } | Notice::ExpiredRoster { from, until, .. }) = notice;
         cx.period.since.is_none_or(|start| start.0 <= *until) && cx.period.until.is_none_or(|end| *from <= end.0)
@@ -41,6 +43,7 @@ fn expired_rosters(chain: &RosterChain, logs: &[&LogReplay]) -> Vec<Notice> {
     let rosters = chain.in_force();
     let end_of_logs = logs.iter().map(|log| log.newest.0).max().unwrap_or(0);
     let ends = rosters.iter().skip(1).map(|next| next.body().issued.0).chain([end_of_logs]);
+
     let mut notices = Vec::new();
     for (roster, replaced) in rosters.iter().zip(ends) {
         let times = logs.iter().filter_map(|log| log.records.expired_releases.get(&roster.digest())).flatten();
@@ -59,22 +62,15 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Silence { origin, from, until } => {
-                write!(
-                    f,
-                    "{origin} logged nothing from {} until {} ({})",
-                    when(*from),
-                    when(*until),
-                    duration(until - from)
-                )
+                let length = duration(until - from);
+                write!(f, "{origin} logged nothing from {} until {} ({length})", when(*from), when(*until))
             }
             Self::ExpiredRoster { version, from, until, releases } => {
                 let start = when(*from);
                 let end = when(*until);
-                write!(
-                    f,
-                    "roster version {version} expired at {start} and was in use until {end} ({})",
-                    duration(until - from)
-                )?;
+                let length = duration(until - from);
+                write!(f, "roster version {version} expired at {start} and was in use until {end} ({length})")?;
+
                 write!(f, "; the bundles show {} under it in that time", count(*releases, "release"))?;
                 if *releases > 0 {
                     write!(f, ": see `cresset-audit releases --since {start} --until {end}`")?;

@@ -14,7 +14,7 @@ use crate::evidence::chain_of_file;
 use crate::finding::Findings;
 use crate::source::PARTNERS_DIRECTORY;
 use crate::verdict::Verdict;
-use crate::words::chain as words;
+use crate::words::format_error;
 
 /// Tolerance for clock skew, and for the delay between permitting a transfer and logging it.
 pub(crate) const GRACE_SECONDS: u64 = 300;
@@ -71,7 +71,7 @@ impl PartnerAgreements {
                 match chain_in(bundle, &path, consortium) {
                     Ok(Some(chain)) => self.add_chain(chain, findings),
                     Ok(None) => {}
-                    Err(why) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {why}")),
+                    Err(reason) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}")),
                 }
             }
         }
@@ -84,6 +84,7 @@ impl PartnerAgreements {
             self.chains.insert(consortium, chain);
             return;
         };
+
         let length = |chain: &RosterChain| (chain.current().version(), chain.iter().count());
         let (short, long) = if length(&chain) > length(&known) { (known, chain) } else { (chain, known) };
         if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
@@ -97,37 +98,45 @@ impl PartnerAgreements {
     /// Returns the partner entry with the highest TLP ceiling that permits transfers between the hub and `consortium`.
     pub(crate) fn permit(
         &self,
-        occasion: &TransferContext,
+        transfer: &TransferContext,
         consortium: &ConsortiumId,
     ) -> Result<&Partner, &'static str> {
-        let listed = self.followed(occasion).filter_map(|(roster, all)| Some((roster, all.of_consortium(consortium)?)));
-        let mut listed: Vec<_> = listed.collect();
-        if listed.is_empty() {
+        // Narrow the entries down one condition at a time, so that the error names the one that failed.
+        let mut candidates = Vec::new();
+        for (roster, partners) in self.followed(transfer) {
+            if let Some(partner) = partners.of_consortium(consortium) {
+                candidates.push((roster, partner));
+            }
+        }
+        if candidates.is_empty() {
             return Err("the roster lists no such partner");
         }
-        listed.retain(|(_, partner)| partner.hub == occasion.hub);
-        if listed.is_empty() {
+
+        candidates.retain(|(_, partner)| partner.hub == transfer.hub);
+        if candidates.is_empty() {
             return Err("the roster names another hub for that partner");
         }
-        listed.retain(|(roster, partner)| partner.check(roster.body()).is_ok());
-        if listed.is_empty() {
+
+        candidates.retain(|(roster, partner)| partner.check(roster.body()).is_ok());
+        if candidates.is_empty() {
             return Err("the hub is not active, or its roles do not allow this link type (bridge or air gap)");
         }
-        let mut entries: Vec<&Partner> = listed.into_iter().map(|(_, partner)| partner).collect();
-        entries.retain(|partner| partner.is_in_force(UnixSeconds(occasion.time.saturating_sub(GRACE_SECONDS))));
+
+        let mut entries: Vec<&Partner> = candidates.into_iter().map(|(_, partner)| partner).collect();
+        entries.retain(|partner| partner.is_in_force(UnixSeconds(transfer.time.saturating_sub(GRACE_SECONDS))));
         entries.into_iter().max_by_key(|partner| partner.ceiling).ok_or("the agreement had ended")
     }
 
     /// Whether the hub has the role that this link type (bridge or air gap) requires, in any roster that it may have used.
-    pub(crate) fn has_role_for(&self, occasion: &TransferContext, link: PartnerLinkKind) -> bool {
-        self.followed(occasion)
-            .any(|(roster, _)| roster.hub(&occasion.hub).is_some_and(|hub| PartnerLinkKind::of(hub) == link))
+    pub(crate) fn has_role_for(&self, transfer: &TransferContext, link: PartnerLinkKind) -> bool {
+        self.followed(transfer)
+            .any(|(roster, _)| roster.hub(&transfer.hub).is_some_and(|hub| PartnerLinkKind::of(hub) == link))
     }
 
     /// The rosters that the hub may have used: the version that it had logged, and any issued since.
-    fn followed(&self, occasion: &TransferContext) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
-        let known = occasion.known;
-        let latest = occasion.time.saturating_add(GRACE_SECONDS);
+    fn followed(&self, transfer: &TransferContext) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
+        let known = transfer.known;
+        let latest = transfer.time.saturating_add(GRACE_SECONDS);
         self.versions.iter().filter(move |(roster, _)| {
             roster.version() == known || (roster.version() > known && roster.body().issued.0 <= latest)
         })
@@ -135,6 +144,6 @@ impl PartnerAgreements {
 }
 
 fn chain_in(bundle: &Bundle<'_>, path: &str, consortium: &ConsortiumId) -> Result<Option<RosterChain>, String> {
-    let bytes = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| words(&error))?;
+    let bytes = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| format_error(&error))?;
     bytes.map(|bytes| chain_of_file(&bytes, consortium)).transpose()
 }

@@ -70,14 +70,18 @@ impl PolicyTracker {
             Some(_) => return Some("decided under policy bundles that were not in force"),
             None => return Some("no POLICY leaf before it says which policy was in force"),
         }
+
         // A policy bundle counts as the consortium's only if the quorum-signed roster lists it.
         let agreed = rosters?.version(share.roster_version)?.body().policy;
         if agreed.is_some_and(|agreed| !share.bundles.contains(&agreed)) {
             return Some("decided without the policy bundle of its roster");
         }
-        let of_consortium = |digest: &&PolicyDigest| known.get(digest).is_some_and(|b| b.layer == Layer::Consortium);
-        let others = share.bundles.iter().filter(of_consortium).any(|digest| Some(*digest) != agreed);
-        others.then_some("decided under a consortium's policy bundle that its roster does not name")
+
+        let is_consortium_layer =
+            |digest: &&PolicyDigest| known.get(digest).is_some_and(|b| b.layer == Layer::Consortium);
+        let has_unlisted_bundle =
+            share.bundles.iter().filter(is_consortium_layer).any(|digest| Some(*digest) != agreed);
+        has_unlisted_bundle.then_some("decided under a consortium's policy bundle that its roster does not name")
     }
 }
 

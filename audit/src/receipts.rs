@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{HubId, LogId};
 
-use crate::context::ReplayContext;
+use crate::context::{LogOwner, ReplayContext};
 use crate::finding::Findings;
 use crate::log::{LogReplay, ReplaysByLog};
 use crate::records::Receipt;
@@ -16,33 +16,55 @@ pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, findings
     for receiver in replays.values() {
         let Some(owner) = &receiver.owner else { continue };
         for receipt in &receiver.records.receipts {
-            let sender = replays.get(&receipt.log).filter(|sender| receipt.index < sender.listed.size.0);
-            let Some(sender) = sender.filter(|sender| sender.listed.own) else { continue };
-            let fault = match sender.records.recipients.get(&receipt.index) {
-                Some(Some(hubs)) if hubs.contains(&owner.hub) => {
-                    *confirmed.entry(receipt.log).or_default() += 1;
-                    continue;
-                }
-                Some(Some(_)) => "its RELEASE does not give this view to that hub",
-                // This is proven only if the sender's bundle reveals every leaf; a hidden one could be the matching PUBLISH.
-                None if receipt.accepted && sender.records.unopened_count == 0 => {
-                    "this leaf is not a view of any RELEASE"
-                }
-                None | Some(None) if receipt.accepted && is_left_out(cx, sender, &owner.hub, receipt) => {
-                    let what =
-                        format!("{} logged it as received, and its record was left out of the bundle", owner.domain);
-                    findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, what);
-                    continue;
-                }
-                _ => continue,
-            };
-            let what = format!("{} logged it as received (its leaf {}), but {fault}", owner.domain, receipt.slot);
-            findings.of_leaf(Verdict::Invalid, &receipt.log, receipt.index, what);
+            // Only the sender's own bundle has its release decisions.
+            let Some(sender) = replays.get(&receipt.log) else { continue };
+            if receipt.index >= sender.listed.size.0 || !sender.listed.own {
+                continue;
+            }
+
+            if check_receipt(cx, sender, owner, receipt, findings) {
+                *confirmed.entry(receipt.log).or_default() += 1;
+            }
         }
     }
+
     for (log, replay) in replays {
         replay.records.counts.receipts_confirmed = confirmed.get(log).copied().unwrap_or(0);
     }
+}
+
+/// Returns whether the sender's release decision permits a receipt. Adds a finding if it provably does not.
+fn check_receipt(
+    cx: &ReplayContext<'_>,
+    sender: &LogReplay,
+    receiver: &LogOwner,
+    receipt: &Receipt,
+    findings: &mut Findings,
+) -> bool {
+    let view = sender.records.recipients.get(&receipt.index);
+    let permitted_hubs = view.and_then(Option::as_ref);
+
+    let fault = if let Some(hubs) = permitted_hubs {
+        if hubs.contains(&receiver.hub) {
+            return true;
+        }
+        "its RELEASE does not give this view to that hub"
+    } else if view.is_none() && receipt.accepted && sender.records.unopened_count == 0 {
+        // This is proven only if the sender's bundle reveals every leaf; a hidden one could be the matching PUBLISH.
+        "this leaf is not a view of any RELEASE"
+    } else {
+        // The recipients are unknown, which matters only if the bundle should have shown them.
+        if receipt.accepted && is_left_out(cx, sender, &receiver.hub, receipt) {
+            let message =
+                format!("{} logged it as received, and its record was left out of the bundle", receiver.domain);
+            findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, message);
+        }
+        return false;
+    };
+
+    let message = format!("{} logged it as received (its leaf {}), but {fault}", receiver.domain, receipt.slot);
+    findings.of_leaf(Verdict::Invalid, &receipt.log, receipt.index, message);
+    false
 }
 
 /// Whether a receipt proves that the sender omitted an in-scope record. Uses the receiver's clock, to defeat post-dating.

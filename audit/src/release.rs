@@ -7,7 +7,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
-use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use sha2::{Digest, Sha256};
 
 use crate::verdict::Verdict;
@@ -45,6 +45,20 @@ pub(crate) struct ReleaseEvaluation {
     pub(crate) left_out: (Vec<HubId>, UnixSeconds),
 }
 
+impl ReleaseEvaluation {
+    /// The result for a RELEASE whose decision table is missing or unusable.
+    fn without_table(index: LeafIndex, share: ReleaseShare, verdict: Verdict, fault: String) -> Self {
+        Self {
+            open: OpenRelease::new(index, share, None),
+            table: None,
+            decisions: None,
+            words: format!("release: {fault}"),
+            left_out: (Vec::new(), UnixSeconds(0)),
+            faults: vec![(verdict, fault)],
+        }
+    }
+}
+
 /// Verifies a RELEASE against its auditor-only part, which contains the table of policy decisions.
 pub(crate) fn judge(
     index: LeafIndex,
@@ -55,31 +69,55 @@ pub(crate) fn judge(
     chain: Option<&RosterChain>,
     policies: &BundleSet,
 ) -> ReleaseEvaluation {
-    let failed = |share, verdict, what: String| ReleaseEvaluation {
-        open: OpenRelease::new(index, share, None),
-        table: None,
-        decisions: None,
-        words: format!("release: {what}"),
-        left_out: (Vec::new(), UnixSeconds(0)),
-        faults: vec![(verdict, what)],
-    };
     let Some(bytes) = audit else {
-        return failed(share, Verdict::Incomplete, "the decision table of this RELEASE is not shown".to_owned());
+        let fault = "the decision table of this RELEASE is not shown".to_owned();
+        return ReleaseEvaluation::without_table(index, share, Verdict::Incomplete, fault);
     };
-    if <[u8; 32]>::from(Sha256::digest(bytes)) != share.audit_digest {
-        return failed(share, Verdict::Invalid, "the RELEASE names another decision table".to_owned());
-    }
-    let table = match ReleaseAudit::from_bytes(bytes) {
+    let table = match decode_table(bytes, &share) {
         Ok(table) => table,
-        Err(error @ ReleaseError::OtherEngine(_)) => {
-            return failed(share, Verdict::Incomplete, format!("NOT-REPLAYED: {error}"));
-        }
-        Err(error) => return failed(share, Verdict::Invalid, crate::words::chain(&error)),
+        Err((verdict, fault)) => return ReleaseEvaluation::without_table(index, share, verdict, fault),
     };
+
+    // First check the inputs of the decisions, as far as the log and the roster can confirm them.
+    let mut faults = compare_with_leaf(&table, &share, leaf);
+    faults.extend(compare_with_roster(&table, &share, origin, chain));
+    if let Err(error) = table.check_approval() {
+        faults.push((Verdict::Invalid, error.to_string()));
+    }
+
+    // Then check that the policy gives the logged results for these inputs.
+    let decisions = match replay_decisions(&table, policies) {
+        Ok(count) => Some(count),
+        Err(fault) => {
+            faults.push(fault);
+            None
+        }
+    };
+
+    let description = describe_table(&table, bytes, decisions);
+    let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
+    let open = OpenRelease::new(index, share, Some(&table));
+    ReleaseEvaluation { open, table: Some(table), decisions, faults, words: description, left_out }
+}
+
+/// Decodes a decision table, after checking that it is the one that the RELEASE names.
+fn decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<ReleaseAudit, (Verdict, String)> {
+    if <[u8; 32]>::from(Sha256::digest(bytes)) != share.audit_digest {
+        return Err((Verdict::Invalid, "the RELEASE names another decision table".to_owned()));
+    }
+
+    ReleaseAudit::from_bytes(bytes).map_err(|error| match error {
+        ReleaseError::OtherEngine(_) => (Verdict::Incomplete, format!("NOT-REPLAYED: {error}")),
+        _ => (Verdict::Invalid, crate::words::format_error(&error)),
+    })
+}
+
+/// Checks the decision inputs against the RELEASE record and its leaf.
+fn compare_with_leaf(table: &ReleaseAudit, share: &ReleaseShare, leaf: &Leaf) -> Vec<(Verdict, String)> {
     let mut faults = Vec::new();
     if table.object != share.uuid || table.version != share.version || table.bundles != share.bundles {
-        let what = "the RELEASE and its decision table differ in object, version or policy".to_owned();
-        faults.push((Verdict::Invalid, what));
+        let message = "the RELEASE and its decision table differ in object, version or policy".to_owned();
+        faults.push((Verdict::Invalid, message));
     }
     if table.situation.now.0 > leaf.time.0.saturating_add(CLOCK_SECONDS_MAX) {
         faults.push((Verdict::Invalid, "decisions are dated after the leaf that logs them".to_owned()));
@@ -87,39 +125,46 @@ pub(crate) fn judge(
     if (table.situation.lane == Lane::Urgent) != leaf.flags.urgent {
         faults.push((Verdict::Invalid, "the decision's priority lane does not match the leaf's".to_owned()));
     }
-    faults.extend(compare_with_roster(&table, &share, origin, chain));
-    faults.extend(table.check_approval().err().map(|error| (Verdict::Invalid, error.to_string())));
-    let mut decisions = None;
-    match replay(&table, policies) {
-        ReplayResult::Confirmed { decisions: count } => decisions = Some(count as u64),
+    faults
+}
+
+/// Evaluates every decision of the table again. Returns their number if all have the logged result.
+fn replay_decisions(table: &ReleaseAudit, policies: &BundleSet) -> Result<u64, (Verdict, String)> {
+    match replay(table, policies) {
+        ReplayResult::Confirmed { decisions } => Ok(decisions as u64),
         ReplayResult::Differs { class, hub, logged, found } => {
             let whom = hub.map_or("carriers".to_owned(), |hub| format!("hub {hub}"));
-            let what =
+            let message =
                 format!("decision on class {class} for {whom} was logged as `{logged}` but evaluates to `{found}`");
-            faults.push((Verdict::Invalid, what));
+            Err((Verdict::Invalid, message))
         }
-        ReplayResult::Malformed { reason } => faults.push((Verdict::Invalid, format!("decision table: {reason}"))),
-        ReplayResult::NotReplayed { reason } => faults.push((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
+        ReplayResult::Malformed { reason } => Err((Verdict::Invalid, format!("decision table: {reason}"))),
+        ReplayResult::NotReplayed { reason } => Err((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
     }
+}
+
+/// Summarises a decision table in one sentence. `decisions` is `None` if the replay did not confirm it.
+fn describe_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option<u64>) -> String {
     let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
     let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
     let kind = if table.is_history() { "history release" } else { "release" };
-    let words = format!(
+    format!(
         "{kind} of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
         table.unit_count(),
         table.classes.len(),
         table.recipients.len(),
-        approved_by(&table),
+        approved_by(table),
         Interventions::of_record(bytes).map(|overrides| format!("; {overrides}")).unwrap_or_default()
-    );
+    )
+}
+
+/// Returns the hubs that the table treats as inactive, although the release's roster lists them as active.
+fn list_excluded_hubs(table: &ReleaseAudit, share: &ReleaseShare, chain: Option<&RosterChain>) -> Vec<HubId> {
     let roster = chain.and_then(|chain| chain.by_digest(&share.roster_digest));
     let is_left_out = |recipient: &&HubPrincipal| {
         recipient.status != HubStatus::Active && roster.is_some_and(|roster| roster.is_active(&recipient.hub))
     };
-    let left_out = table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect();
-    let left_out = (left_out, table.situation.now);
-    let open = OpenRelease::new(index, share, Some(&table));
-    ReleaseEvaluation { open, table: Some(table), decisions, faults, words, left_out }
+    table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect()
 }
 
 /// Formats the approval, if any, like `; published by user 1001, approved by user 1002`.
@@ -141,36 +186,44 @@ fn compare_with_roster(
         Ok(roster) => roster,
         Err(fault) => return vec![fault],
     };
+
     let mut faults = Vec::new();
     if table.approval.as_ref().is_some_and(|approval| chain.by_digest(&approval.roster).is_none()) {
         faults.push((Verdict::Invalid, "approved under a roster that is not the consortium's".to_owned()));
     }
-    let own = origin.and_then(|id| roster.hub(id));
-    if origin.is_some() && own.is_none() {
+    let sender = origin.and_then(|id| roster.hub(id));
+    if origin.is_some() && sender.is_none() {
         faults.push((Verdict::Invalid, "decided by a hub that its roster does not list".to_owned()));
     }
+
     // Every roster hub except the sender needs a decision. If the sender is unknown, tolerate one hub without a decision.
-    let decided_on = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
-    let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !decided_on(&hub.id));
-    if let Some(hub) = missing.nth(usize::from(origin.is_none())) {
+    let has_decision = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
+    let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !has_decision(&hub.id));
+    let tolerated = if origin.is_some() { 0 } else { 1 };
+    if let Some(hub) = missing.nth(tolerated) {
         faults.push((Verdict::Invalid, format!("hub {} is in the roster but not in the decision table", hub.id)));
     }
-    if own.is_some_and(|own| own.country != table.situation.own_country) {
+
+    if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
         faults.push((Verdict::Invalid, "the decision table states the wrong country for the deciding hub".to_owned()));
     }
+
     for recipient in &table.recipients {
-        let same = roster.hub(&recipient.hub).is_some_and(|hub| {
-            hub.country == recipient.country
-                && hub.jurisdiction == recipient.jurisdiction
-                // An officer or the operators may exclude a hub that the roster lists as active. That only restricts sharing.
-                && (hub.status == recipient.status || hub.status == HubStatus::Active)
-                && hub.roles == recipient.roles
-                && hub.pq == recipient.pq
-        });
-        if !same {
-            let what = format!("the decision table's entry for hub {} does not match the roster", recipient.hub);
-            faults.push((Verdict::Invalid, what));
+        if !roster.hub(&recipient.hub).is_some_and(|hub| matches_roster_entry(recipient, hub)) {
+            let message = format!("the decision table's entry for hub {} does not match the roster", recipient.hub);
+            faults.push((Verdict::Invalid, message));
         }
     }
     faults
+}
+
+fn matches_roster_entry(recipient: &HubPrincipal, hub: &HubEntry) -> bool {
+    // An officer or the operators may exclude a hub that the roster lists as active. That only restricts sharing.
+    let has_valid_status = hub.status == recipient.status || hub.status == HubStatus::Active;
+
+    hub.country == recipient.country
+        && hub.jurisdiction == recipient.jurisdiction
+        && has_valid_status
+        && hub.roles == recipient.roles
+        && hub.pq == recipient.pq
 }

@@ -21,7 +21,7 @@ use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::partners::PartnerAgreements;
 use crate::progress::{ReplayStage, StageProgress};
-use crate::replicas::{Replica, Replicas};
+use crate::replicas::Replicas;
 use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Report, ReportParts, RosterReport};
 pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
 use crate::scope::AuditScope;
@@ -31,7 +31,7 @@ use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
-use crate::words::chain;
+use crate::words::format_error;
 use crate::{coverage, crossings, fetches, membership, notices, receipts};
 
 pub use self::{
@@ -60,9 +60,9 @@ pub struct ReplayOutput {
 /// Replays bundles. Every error becomes a finding in the report; an unreadable bundle is INCOMPLETE.
 pub fn replay(request: &ReplayRequest<'_>) -> Report {
     try_replay(request).unwrap_or_else(|unreadable| {
-        let mut gathered = ReplayAccumulator::default();
-        gathered.findings.of_bundle(Verdict::Incomplete, chain(&unreadable));
-        not_replayed(request, &ReplayOptions::default(), gathered)
+        let mut accumulator = ReplayAccumulator::default();
+        accumulator.findings.of_bundle(Verdict::Incomplete, format_error(&unreadable));
+        not_replayed(request, &ReplayOptions::default(), accumulator)
     })
 }
 
@@ -91,39 +91,56 @@ pub fn examine_across(
     options: &ReplayOptions<'_>,
     partners: &PartnerEvidence<'_>,
 ) -> Result<ReplayOutput, UnreadableBundle> {
-    let mut gathered = ReplayAccumulator::default();
+    let mut accumulator = ReplayAccumulator::default();
     if request.sources.is_empty() {
-        gathered.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
+        accumulator.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
     }
-    let bundles = open(&request.sources, 0, options, &mut gathered.findings)?;
-    let foreign = open(&partners.sources, request.sources.len(), options, &mut gathered.findings)?;
-    let consortium = consortium(request, &bundles, &mut gathered.findings);
+    let bundles = open(&request.sources, 0, options, &mut accumulator.findings)?;
+    let partner_bundles = open(&partners.sources, request.sources.len(), options, &mut accumulator.findings)?;
+    let consortium = consortium(request, &bundles, &mut accumulator.findings);
+
     // Stop if any bundle is altered or belongs to another consortium.
-    let Some(consortium) = consortium.filter(|_| gathered.findings.worst_of_bundles().is_none()) else {
-        return Ok(ReplayOutput { report: not_replayed(request, options, gathered), history: None });
+    let has_faults = accumulator.findings.worst_of_bundles().is_some();
+    let (Some(consortium), false) = (consortium, has_faults) else {
+        return Ok(ReplayOutput { report: not_replayed(request, options, accumulator), history: None });
     };
-    let mut home = ConsortiumBundles::of(consortium, bundles, gathered);
-    let mut abroad = home.partners(foreign, &partners.consortia);
+
+    let mut home = ConsortiumBundles::of(consortium, bundles, accumulator);
+    let mut partner_sides = home.partners(partner_bundles, &partners.consortia);
+
     // A roster chain is verified by its consortium id, so every consortium's replay can use it, whoever supplied it.
-    let own_chains = abroad.iter().chain([&home]).filter_map(|side| side.chain.clone());
+    let own_chains = partner_sides.iter().chain([&home]).filter_map(|side| side.chain.clone());
     let chains: Vec<RosterChain> = own_chains.chain(partners.rosters.iter().cloned()).collect();
-    abroad.iter_mut().chain([&mut home]).for_each(|side| side.add_chains(&chains));
+    for side in &mut partner_sides {
+        side.add_chains(&chains);
+    }
+    home.add_chains(&chains);
+
+    // Replay the partners first, because our transfers are checked against their records.
     let mut histories = Vec::new();
     let mut results = PartnerResults::new();
-    for side in abroad {
+    for side in partner_sides {
         let id = side.consortium;
         let name = home.agreements.name(&side.consortium);
         let ReplayOutput { report, history } = side.replay_as_partner(request, options);
         if report.verdict() > Verdict::Witnessed {
-            let cause = report.findings.iter().find(|finding| finding.verdict == report.verdict);
-            let cause = cause.map_or(report.verdict().words().to_owned(), |cause| report.finding_in_words(cause));
-            let what = format!("the bundles of partner `{name}`, replayed by themselves: {cause}");
-            home.gathered.findings.of_bundle(report.verdict(), what);
+            let cause = describe_verdict_cause(&report);
+            let message = format!("the bundles of partner `{name}`, replayed by themselves: {cause}");
+            home.accumulator.findings.of_bundle(report.verdict(), message);
         }
         results.insert(id, (report.verdict, report.digest()));
         histories.extend(history);
     }
+
     Ok(replay_side(request, options, home, histories, &results))
+}
+
+/// Describes the first finding that led to a report's verdict, or else the verdict itself.
+fn describe_verdict_cause(report: &Report) -> String {
+    match report.findings.iter().find(|finding| finding.verdict == report.verdict) {
+        Some(finding) => report.finding_in_words(finding),
+        None => report.verdict().words().to_owned(),
+    }
 }
 
 /// The opened bundles of one consortium, with their rosters.
@@ -132,32 +149,35 @@ struct ConsortiumBundles<'s> {
     bundles: Vec<Bundle<'s>>,
     chain: Option<RosterChain>,
     agreements: PartnerAgreements,
-    gathered: ReplayAccumulator,
+    accumulator: ReplayAccumulator,
 }
 
 impl<'s> ConsortiumBundles<'s> {
-    fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut gathered: ReplayAccumulator) -> Self {
-        let chain = rosters(&bundles, &consortium, &mut gathered.findings);
+    fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
+        let chain = rosters(&bundles, &consortium, &mut accumulator.findings);
         let mut agreements = PartnerAgreements::of(chain.as_ref());
-        agreements.read_chains(&bundles, &mut gathered.findings);
-        Self { consortium, bundles, chain, agreements, gathered }
+        agreements.read_chains(&bundles, &mut accumulator.findings);
+        Self { consortium, bundles, chain, agreements, accumulator }
     }
 
     /// Groups the partners' bundles by consortium. Each consortium must be listed in our rosters or in `named`.
     fn partners(&mut self, bundles: Vec<Bundle<'s>>, named: &[ConsortiumId]) -> Vec<Self> {
-        let mut sorted: BTreeMap<ConsortiumId, Vec<Bundle<'s>>> = BTreeMap::new();
-        bundles.into_iter().for_each(|bundle| sorted.entry(bundle.manifest().consortium).or_default().push(bundle));
+        let mut by_consortium: BTreeMap<ConsortiumId, Vec<Bundle<'s>>> = BTreeMap::new();
+        for bundle in bundles {
+            by_consortium.entry(bundle.manifest().consortium).or_default().push(bundle);
+        }
+
         let mut sides = Vec::new();
-        for (id, bundles) in sorted {
+        for (id, bundles) in by_consortium {
             let is_known = named.contains(&id) || self.agreements.entries().any(|partner| partner.consortium == id);
             if is_known && id != self.consortium {
                 sides.push(Self::of(id, bundles, ReplayAccumulator::default()));
             } else {
-                let what = format!(
+                let message = format!(
                     "a partner's bundle is of consortium {id}, which no roster lists as a partner: check the bundle, or name that \
                      id with `--partner-consortium`"
                 );
-                self.gathered.findings.of_bundle(Verdict::Unanchored, what);
+                self.accumulator.findings.of_bundle(Verdict::Unanchored, message);
             }
         }
         sides
@@ -165,7 +185,7 @@ impl<'s> ConsortiumBundles<'s> {
 
     fn add_chains(&mut self, chains: &[RosterChain]) {
         for chain in chains.iter().filter(|chain| chain.founding().consortium() != self.consortium) {
-            self.agreements.add_chain(chain.clone(), &mut self.gathered.findings);
+            self.agreements.add_chain(chain.clone(), &mut self.accumulator.findings);
         }
     }
 
@@ -185,23 +205,25 @@ impl<'s> ConsortiumBundles<'s> {
     }
 }
 
+/// Replays all logs of one consortium, checks them against each other and against `partners`, and builds the
+/// report.
 fn replay_side(
     request: &ReplayRequest<'_>,
     options: &ReplayOptions<'_>,
     side: ConsortiumBundles<'_>,
     mut partners: Vec<AuditHistory>,
-    results: &PartnerResults,
+    partner_results: &PartnerResults,
 ) -> ReplayOutput {
-    let ConsortiumBundles { consortium, bundles, chain, agreements, mut gathered } = side;
+    let ConsortiumBundles { consortium, bundles, chain, agreements, mut accumulator } = side;
     let replicas = Replicas::of(&bundles);
-    let leaves = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
+    let log_sizes = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = ReplayContext {
         consortium,
-        policies: policies(&bundles, &mut gathered.findings),
-        suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut gathered.findings),
-        scope: AuditScope::of(request, &bundles, chain.as_ref(), &mut gathered.findings),
-        signatures: signatures(&bundles, chain.as_ref(), &mut gathered.findings),
-        concerning: concerning(options, chain.as_ref(), &mut gathered.findings),
+        policies: policies(&bundles, &mut accumulator.findings),
+        suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut accumulator.findings),
+        scope: AuditScope::of(request, &bundles, chain.as_ref(), &mut accumulator.findings),
+        signatures: signatures(&bundles, chain.as_ref(), &mut accumulator.findings),
+        concerning: concerning(options, chain.as_ref(), &mut accumulator.findings),
         chain,
         agreements,
         opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
@@ -209,53 +231,75 @@ fn replay_side(
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
         keep: options.keep,
-        progress: StageProgress::new(options.observer, ReplayStage::Leaves, leaves.fold(0, u64::saturating_add)),
+        progress: StageProgress::new(options.observer, ReplayStage::Leaves, log_sizes.fold(0, u64::saturating_add)),
     };
-    let mut replays = replicas.replay(&cx, &mut gathered);
-    for (log, index, step) in std::mem::take(&mut gathered.statements.list) {
-        gathered.journeys.about(&log, index, step);
+
+    // Replay each log by itself. Statements about other logs' objects wait until all objects are known.
+    let mut replays = replicas.replay(&cx, &mut accumulator);
+    for (log, index, step) in std::mem::take(&mut accumulator.statements.list) {
+        accumulator.journeys.about(&log, index, step);
     }
-    check_trust_anchors(request, &cx.scope, &replays, &mut gathered.findings);
-    receipts::check(&cx, &mut replays, &mut gathered.findings);
-    fetches::check(&cx, &mut replays, &mut gathered);
-    let transfers = crossings::check(&cx, &mut replays, &mut partners, &mut gathered.findings);
-    coverage::check(&cx, &replicas, &mut replays, &mut gathered.findings);
-    let report_of = |primary: &Replica<'_>| {
-        let listed = primary.listed;
-        let in_scope = cx.scope.contains(&listed.log);
-        let worst = gathered.findings.worst_of(&listed.log);
-        match replays.get(&listed.log) {
-            Some(replay) => {
-                let anchoring = anchoring(replay, &replays, cx.chain.as_ref(), &request.demand);
-                let until = confirmed_until(primary, anchoring.confirmed_size);
-                LogReport::of(replay, in_scope, anchoring, until, worst)
-            }
-            None => LogReport::failed(listed, in_scope, worst),
-        }
-    };
-    let logs = replicas.primaries().map(report_of).collect();
-    let named = bundles.iter().map(|bundle| BundleReport::of(bundle, cx.signatures.get(&bundle.digest()))).collect();
-    let rosters = cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions));
-    let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
-    let alerts = cx.chain.as_ref().map(|chain| AlertReport::of(records, chain)).unwrap_or_default();
-    let replayed = ReportParts {
+
+    // These checks need the results of all logs.
+    check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
+    receipts::check(&cx, &mut replays, &mut accumulator.findings);
+    fetches::check(&cx, &mut replays, &mut accumulator);
+    let transfers = crossings::check(&cx, &mut replays, &mut partners, &mut accumulator.findings);
+    coverage::check(&cx, &replicas, &mut replays, &mut accumulator.findings);
+
+    let parts = ReportParts {
         consortium: Some(consortium),
-        bundles: named,
         chosen_by: Some(cx.scope.chosen_by),
-        logs,
-        rosters,
-        alerts,
+        logs: build_log_reports(&cx, request, &replicas, &replays, &accumulator.findings),
+        bundles: bundles.iter().map(|bundle| BundleReport::of(bundle, cx.signatures.get(&bundle.digest()))).collect(),
+        rosters: cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions)),
+        alerts: build_alert_report(&cx, &replays),
         notices: notices::collect(&cx, &replays),
-        transfers: PartnerReport::all_of(&transfers, &cx.period, results),
+        transfers: PartnerReport::all_of(&transfers, &cx.period, partner_results),
         titles: ObjectTitles::of(&bundles),
     };
-    let chain = cx.chain.filter(|_| options.keep != RetainedData::Nothing);
-    let history = chain.map(|chain| AuditHistory::join(chain, cx.policies, &cx.opened, replays, transfers, partners));
-    ReplayOutput { report: Report::conclude(request, options, replayed, gathered), history }
+    let history = match cx.chain {
+        Some(chain) if options.keep != RetainedData::Nothing => {
+            Some(AuditHistory::join(chain, cx.policies, &cx.opened, replays, transfers, partners))
+        }
+        _ => None,
+    };
+    ReplayOutput { report: Report::conclude(request, options, parts, accumulator), history }
 }
 
-fn not_replayed(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, gathered: ReplayAccumulator) -> Report {
-    Report::conclude(request, options, ReportParts::default(), gathered)
+/// Reports on each log, with how far other hubs have confirmed it.
+fn build_log_reports(
+    cx: &ReplayContext<'_>,
+    request: &ReplayRequest<'_>,
+    replicas: &Replicas<'_>,
+    replays: &ReplaysByLog,
+    findings: &Findings,
+) -> Vec<LogReport> {
+    let mut reports = Vec::new();
+    for primary in replicas.primaries() {
+        let log = &primary.listed.log;
+        let in_scope = cx.scope.contains(log);
+        let worst = findings.worst_of(log);
+        let Some(replay) = replays.get(log) else {
+            reports.push(LogReport::failed(primary.listed, in_scope, worst));
+            continue;
+        };
+
+        let tally = anchoring(replay, replays, cx.chain.as_ref(), &request.demand);
+        let until = confirmed_until(primary, tally.confirmed_size);
+        reports.push(LogReport::of(replay, in_scope, tally, until, worst));
+    }
+    reports
+}
+
+fn build_alert_report(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> AlertReport {
+    let Some(chain) = &cx.chain else { return AlertReport::default() };
+    let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
+    AlertReport::of(records, chain)
+}
+
+fn not_replayed(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, accumulator: ReplayAccumulator) -> Report {
+    Report::conclude(request, options, ReportParts::default(), accumulator)
 }
 
 fn signatures(
@@ -295,13 +339,17 @@ fn open<'s>(
         match Bundle::open_observed(*source, options.observer) {
             Ok(bundle) => bundles.push(bundle),
             Err(fault) if fault.is_unreadable() => return Err(UnreadableBundle { position, fault }),
-            Err(fault) => faults.extend([(fault.verdict(), chain(&fault))]),
+            Err(fault) => {
+                faults.insert((fault.verdict(), format_error(&fault)));
+            }
         }
     }
+
     // The errors are sorted, so that the result does not depend on the order of the arguments.
-    for (verdict, what) in faults {
-        findings.of_bundle(verdict, format!("{what}; nothing was replayed: get a fresh copy of the bundle"));
+    for (verdict, message) in faults {
+        findings.of_bundle(verdict, format!("{message}; nothing was replayed: get a fresh copy of the bundle"));
     }
+
     // If a bundle was given twice, keep the signed copy.
     bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
     bundles.dedup_by_key(|bundle| bundle.digest());
@@ -313,10 +361,10 @@ fn consortium(request: &ReplayRequest<'_>, bundles: &[Bundle<'_>], findings: &mu
     let expected = request.consortium.or(bundles.first().map(|bundle| bundle.manifest().consortium))?;
     let others: BTreeSet<ConsortiumId> = bundles.iter().map(|bundle| bundle.manifest().consortium).collect();
     for found in others.into_iter().filter(|found| *found != expected) {
-        let what = format!(
+        let message = format!(
             "a bundle is of another consortium, {found}, not {expected}: check the id and the bundles that you named"
         );
-        findings.of_bundle(Verdict::Unanchored, what);
+        findings.of_bundle(Verdict::Unanchored, message);
     }
     Some(expected)
 }
@@ -331,10 +379,11 @@ fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, findings: &mut Fin
             let (short, long) =
                 if chain.current().version() < other.current().version() { (&chain, other) } else { (other, &chain) };
             if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
-                let what = format!("two rosters of version {}, both signed by a quorum", twin.version());
-                findings.of_bundle(Verdict::Diverged, what);
+                let message = format!("two rosters of version {}, both signed by a quorum", twin.version());
+                findings.of_bundle(Verdict::Diverged, message);
             }
         }
+
         let longer = longest.as_ref().is_none_or(|known| known.current().version() < chain.current().version());
         if longer {
             longest = Some(chain);
@@ -347,8 +396,8 @@ pub(crate) fn policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> Bundl
     let mut policies = BundleSet::with_baseline();
     for bundle in bundles {
         for path in bundle.below("policy/") {
-            let parsed = bundle.require(path).map_err(|e| chain(&e));
-            let parsed = parsed.and_then(|bytes| PolicyBundle::from_bytes(&bytes).map_err(|e| chain(&e)));
+            let parsed = bundle.require(path).map_err(|e| format_error(&e));
+            let parsed = parsed.and_then(|bytes| PolicyBundle::from_bytes(&bytes).map_err(|e| format_error(&e)));
             match parsed {
                 Ok(policy) if policy_path(&policy.digest()) == path => {
                     policies.insert(policy);
@@ -356,7 +405,7 @@ pub(crate) fn policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> Bundl
                 Ok(_) => {
                     findings.of_bundle(Verdict::Invalid, format!("`{path}` does not match the digest in its name"))
                 }
-                Err(why) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {why}")),
+                Err(reason) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}")),
             }
         }
     }
@@ -371,20 +420,19 @@ fn check_trust_anchors(
     findings: &mut Findings,
 ) {
     for replay in replays.values() {
-        let named = match &request.demand {
+        // `None` if there is no policy file, or it lists no logs at all.
+        let listed_by_policy = match &request.demand {
             ConfirmationRequirement::Policy(policy) => policy.names_log(replay.listed.origin.as_str(), &replay.keys),
             ConfirmationRequirement::Fraction(_) => None,
         };
+
         let log = &replay.listed.log;
-        match (named, request.consortium) {
-            (Some(false), _) if replay.listed.own || scope.contains(log) => {
-                findings.of_log(Verdict::Unanchored, log, "the policy file does not list this log");
-            }
-            (Some(true), _) | (_, Some(_)) => {}
-            _ => {
-                let what = "the auditor named neither the consortium nor this log: hint: `--consortium ID`";
-                findings.of_log(Verdict::Unanchored, log, what);
-            }
+        let is_audited = replay.listed.own || scope.contains(log);
+        if listed_by_policy == Some(false) && is_audited {
+            findings.of_log(Verdict::Unanchored, log, "the policy file does not list this log");
+        } else if listed_by_policy != Some(true) && request.consortium.is_none() {
+            let message = "the auditor named neither the consortium nor this log: hint: `--consortium ID`";
+            findings.of_log(Verdict::Unanchored, log, message);
         }
     }
 }

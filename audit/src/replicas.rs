@@ -58,25 +58,30 @@ impl<'b> Replicas<'b> {
     }
 
     /// Replays every replica. Returns the result for each primary, merged with newer confirmations from the other replicas.
-    pub(crate) fn replay(&self, cx: &ReplayContext<'b>, gathered: &mut ReplayAccumulator) -> ReplaysByLog {
+    pub(crate) fn replay(&self, cx: &ReplayContext<'b>, accumulator: &mut ReplayAccumulator) -> ReplaysByLog {
         let mut replays = BTreeMap::new();
         for (log, replicas) in &self.0 {
             let Some((primary, others)) = replicas.split_first() else { continue };
-            let mut counting = replay_one(cx, primary, gathered);
+            let mut merged = replay_one(cx, primary, accumulator);
+
             for other in others {
                 // Discard the journeys and statements of secondary replicas, which would be duplicates.
-                let findings = std::mem::take(&mut gathered.findings);
-                let mut again = ReplayAccumulator { findings, ..ReplayAccumulator::default() };
-                let replay = replay_one(cx, other, &mut again);
-                gathered.findings = again.findings;
-                if let Some((counting, replay)) = counting.as_mut().zip(replay) {
+                let findings = std::mem::take(&mut accumulator.findings);
+                let mut scratch = ReplayAccumulator { findings, ..ReplayAccumulator::default() };
+                let replay = replay_one(cx, other, &mut scratch);
+                accumulator.findings = scratch.findings;
+
+                if let (Some(merged), Some(replay)) = (&mut merged, replay) {
                     // Another hub's copy may be longer than the owner's export, and so contain newer confirmations.
-                    keep_larger(&mut counting.records.confirmed, replay.records.confirmed);
-                    keep_larger(&mut counting.named_anywhere, replay.named_anywhere);
-                    counting.newest_anywhere = counting.newest_anywhere.max(replay.newest);
+                    keep_larger(&mut merged.records.confirmed, replay.records.confirmed);
+                    keep_larger(&mut merged.named_anywhere, replay.named_anywhere);
+                    merged.newest_anywhere = merged.newest_anywhere.max(replay.newest);
                 }
             }
-            replays.extend(counting.map(|replay| (*log, replay)));
+
+            if let Some(replay) = merged {
+                replays.insert(*log, replay);
+            }
         }
         replays
     }
@@ -85,14 +90,14 @@ impl<'b> Replicas<'b> {
 fn replay_one<'b>(
     cx: &ReplayContext<'b>,
     replica: &Replica<'b>,
-    gathered: &mut ReplayAccumulator,
+    accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
     let BundledLog { log, size, .. } = replica.listed;
-    let replay = crate::log::replay(cx, replica.bundle, replica.listed, gathered)?;
+    let replay = crate::log::replay(cx, replica.bundle, replica.listed, accumulator)?;
     // Tiles that are missing from the longest replica are reported separately.
     if cx.trees.get(log).and_then(|tree| tree.root_at(*size)).is_some_and(|root| root != replay.root) {
-        let what = format!("two bundles have different roots of this log at size {size}, both signed");
-        gathered.findings.of_log(Verdict::Diverged, log, what);
+        let message = format!("two bundles have different roots of this log at size {size}, both signed");
+        accumulator.findings.of_log(Verdict::Diverged, log, message);
     }
     Some(replay)
 }

@@ -38,48 +38,70 @@ pub(crate) struct AuditScope {
 }
 
 impl AuditScope {
+    /// Selects the logs under audit: those of the hubs that the auditor named, or else of those that exported the
+    /// bundles.
     pub(crate) fn of(
         request: &ReplayRequest<'_>,
         bundles: &[Bundle<'_>],
         chain: Option<&RosterChain>,
         findings: &mut Findings,
     ) -> Self {
-        let listed = || bundles.iter().flat_map(|bundle| &bundle.manifest().logs);
-        let mut logs = BTreeMap::new();
         if !request.hubs.is_empty() {
-            for name in &request.hubs {
-                let of_domain = listed().filter(|log| log.origin.domain().eq_ignore_ascii_case(name)).map(entry);
-                let named: Vec<_> = rostered(chain, |hub| is_named(hub, name)).into_iter().chain(of_domain).collect();
-                if named.is_empty() {
-                    findings.of_bundle(Verdict::Incomplete, unknown_hub(name, chain));
-                }
-                logs.extend(named);
-            }
-            return Self { chosen_by: ScopeSource::Auditor, logs };
+            return Self::from_hub_names(&request.hubs, bundles, chain, findings);
         }
+
+        let mut logs = BTreeMap::new();
         let mut chosen_by = ScopeSource::Bundles;
         for bundle in bundles {
             if let Some(own) = bundle.proven_own_log() {
-                logs.extend(successors(own, chain).into_iter().chain([entry(own)]));
+                logs.extend(successors(own, chain));
+                logs.insert(own.log, own.origin.to_string());
                 continue;
             }
+
+            // Nothing proves who exported this bundle, so audit every log rather than trust its manifest.
             chosen_by = ScopeSource::Default;
-            logs.extend(listed().map(entry));
+            logs.extend(bundled_logs(bundles).map(entry));
             if !request.public_only {
-                let what = format!(
+                let message = format!(
                     "bundle {} has no private records of the hub that exported it: ask that hub for a whole export, \
                      or audit the public part with `--public-only`",
                     HEXLOWER.encode(&bundle.digest())
                 );
-                findings.of_bundle(Verdict::Incomplete, what);
+                findings.of_bundle(Verdict::Incomplete, message);
             }
         }
+
         Self { chosen_by, logs }
+    }
+
+    /// Selects every log that a roster or a bundle lists for the named hubs.
+    fn from_hub_names(
+        names: &[String],
+        bundles: &[Bundle<'_>],
+        chain: Option<&RosterChain>,
+        findings: &mut Findings,
+    ) -> Self {
+        let mut logs = BTreeMap::new();
+        for name in names {
+            let mut hub_logs = rostered(chain, |hub| is_named(hub, name));
+            hub_logs
+                .extend(bundled_logs(bundles).filter(|log| log.origin.domain().eq_ignore_ascii_case(name)).map(entry));
+            if hub_logs.is_empty() {
+                findings.of_bundle(Verdict::Incomplete, unknown_hub(name, chain));
+            }
+            logs.extend(hub_logs);
+        }
+        Self { chosen_by: ScopeSource::Auditor, logs }
     }
 
     pub(crate) fn contains(&self, log: &LogId) -> bool {
         self.logs.contains_key(log)
     }
+}
+
+fn bundled_logs<'b>(bundles: &'b [Bundle<'_>]) -> impl Iterator<Item = &'b BundledLog> {
+    bundles.iter().flat_map(|bundle| &bundle.manifest().logs)
 }
 
 fn entry(listed: &BundledLog) -> (LogId, String) {

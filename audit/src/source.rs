@@ -45,12 +45,12 @@ impl DirectoryBundle {
         Self(path.to_owned())
     }
 
-    fn walk(&self, below: &str, depth: usize, max: usize, out: &mut BTreeSet<String>) -> Result<(), SourceError> {
-        for entry in std::fs::read_dir(self.0.join(below)).map_err(|e| io(below, &e))? {
-            let entry = entry.map_err(|e| io(below, &e))?;
+    fn walk(&self, directory: &str, depth: usize, max: usize, out: &mut BTreeSet<String>) -> Result<(), SourceError> {
+        for entry in std::fs::read_dir(self.0.join(directory)).map_err(|e| io(directory, &e))? {
+            let entry = entry.map_err(|e| io(directory, &e))?;
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| may_be_in_bundle(name, depth)) else { continue };
-            let path = if below.is_empty() { name.to_owned() } else { format!("{below}/{name}") };
+            let path = if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") };
             // `file_type` does not follow symbolic links, so a link is listed but never entered.
             if !entry.file_type().map_err(|e| io(&path, &e))?.is_dir() {
                 out.insert(path);

@@ -1,9 +1,9 @@
 //! Verifies a log that was exported as static files: its leaves and tiles must match a checkpoint that the hub signed.
 
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::NodeHash;
+use cresset_protocol::ids::{NodeHash, UnixSeconds};
 use cresset_protocol::log::bundle::{decode_leaves, leaf_bundles};
-use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::merkle::{Frontier, root_over};
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, number_path};
@@ -11,7 +11,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::source::BundleSource;
-use crate::words::chain as words;
+use crate::words::format_error;
 
 /// Maximum size of a checkpoint, tile or entry bundle.
 const FILE_BYTES_MAX: usize = 64 << 10;
@@ -35,38 +35,54 @@ pub struct StaticLog {
 /// # Errors
 /// Returns a message about the first file that is missing or invalid.
 pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLog, String> {
-    let note = source.read("checkpoint", FILE_BYTES_MAX).map_err(|error| words(&error))?;
-    let note = String::from_utf8_lossy(&note);
-    let invalid = |error| format!("invalid checkpoint: {}", words(&error));
-    let (claimed, time) = SignedCheckpoint::claims(&note).map_err(invalid)?;
-    let rosters = chain.in_force();
-    let mut logs = rosters.iter().rev().flat_map(|roster| &roster.body().hubs).flat_map(|hub| &hub.logs);
-    let keys = logs.find(|log| log.origin == claimed.origin.as_str()).and_then(|log| log.keys_at(time));
-    let keys = keys.ok_or_else(|| format!("no roster lists keys of {} for the checkpoint's time", claimed.origin))?;
-    let checkpoint = SignedCheckpoint::open(&note, &claimed.origin, keys, &Verifier).map_err(invalid)?.checkpoint;
+    let (checkpoint, time) = verify_checkpoint(source, chain)?;
 
+    // Rebuild the tree from the leaves, and compare each bottom-level tile on the way.
     let mut tree = Frontier::new();
     let mut roots = Vec::new();
     for (index, width) in leaf_bundles(checkpoint.size) {
         let path = |width| format!("tile/entries/{}", number_path(index, width));
-        let leaves = decode_leaves(&read(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| words(&error))?;
+        let leaves =
+            decode_leaves(&read(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| format_error(&error))?;
         let hashes: Vec<NodeHash> = leaves.iter().map(|leaf| leaf.hash()).collect();
-        hashes.iter().for_each(|hash| tree.append(*hash));
+        for hash in &hashes {
+            tree.append(*hash);
+        }
         roots.extend(compare(source, TileId { level: 0, index }, &hashes)?);
     }
     if (tree.size(), tree.root()) != (checkpoint.size, checkpoint.root) {
         return Err("the leaves do not match the checkpoint".to_owned());
     }
+
+    // The tiles of each higher level hold the roots of the full tiles below.
     let mut level = 0;
     while !roots.is_empty() {
         level += 1;
-        for (index, hashes) in (0..).zip(std::mem::take(&mut roots).chunks(TILE_WIDTH as usize)) {
+        let lower_roots = std::mem::take(&mut roots);
+        for (index, hashes) in (0..).zip(lower_roots.chunks(TILE_WIDTH as usize)) {
             roots.extend(compare(source, TileId { level, index }, hashes)?);
         }
     }
+
     let origin = checkpoint.origin.to_string();
     let root = checkpoint.root.to_string();
     Ok(StaticLog { origin, size: checkpoint.size.0, root, time: time.0 })
+}
+
+/// Reads the checkpoint, and verifies it with the keys that the newest roster lists for its log and time.
+fn verify_checkpoint(source: &dyn BundleSource, chain: &RosterChain) -> Result<(Checkpoint, UnixSeconds), String> {
+    let bytes = source.read("checkpoint", FILE_BYTES_MAX).map_err(|error| format_error(&error))?;
+    let note = String::from_utf8_lossy(&bytes);
+    let invalid = |error| format!("invalid checkpoint: {}", format_error(&error));
+    let (claimed, time) = SignedCheckpoint::claims(&note).map_err(invalid)?;
+
+    let rosters = chain.in_force();
+    let mut logs = rosters.iter().rev().flat_map(|roster| &roster.body().hubs).flat_map(|hub| &hub.logs);
+    let keys = logs.find(|log| log.origin == claimed.origin.as_str()).and_then(|log| log.keys_at(time));
+    let keys = keys.ok_or_else(|| format!("no roster lists keys of {} for the checkpoint's time", claimed.origin))?;
+
+    let signed = SignedCheckpoint::open(&note, &claimed.origin, keys, &Verifier).map_err(invalid)?;
+    Ok((signed.checkpoint, time))
 }
 
 /// Compares a tile with the hashes that it must hold; returns its root if it is full.
@@ -87,7 +103,7 @@ fn read(
     item_bytes: usize,
 ) -> Result<Vec<u8>, String> {
     source.read(&path(width), FILE_BYTES_MAX).or_else(|error| {
-        let mut full = source.read(&path(TILE_WIDTH), FILE_BYTES_MAX).map_err(|_| words(&error))?;
+        let mut full = source.read(&path(TILE_WIDTH), FILE_BYTES_MAX).map_err(|_| format_error(&error))?;
         full.truncate(width as usize * item_bytes);
         Ok(full)
     })

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::bundle::Bundle;
 use crate::finding::Findings;
 use crate::verdict::Verdict;
-use crate::words::{chain as words, plain};
+use crate::words::{format_error, plain};
 
 /// An officer's suspension of a hub. If several statements give it different end times, the earliest applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,59 +35,72 @@ pub(crate) struct Suspensions(Vec<SuspensionBody>);
 impl Suspensions {
     /// Reads the suspensions in all bundles. One without a valid officer signature makes the result INVALID.
     pub(crate) fn read(bundles: &[Bundle<'_>], chain: Option<&RosterChain>, findings: &mut Findings) -> Self {
-        let mut all = Vec::new();
+        let mut suspensions = Vec::new();
         for bundle in bundles {
             let file = match bundle.read(SUSPENSIONS_PATH) {
-                Ok(Some(file)) => codec::decode::<Vec<SignedSuspension>>(&file, SUSPENSIONS_BYTES_MAX),
+                Ok(Some(file)) => file,
                 Ok(None) => continue,
                 Err(fault) => {
-                    findings.of_bundle(Verdict::Invalid, words(&fault));
+                    findings.of_bundle(Verdict::Invalid, format_error(&fault));
                     continue;
                 }
             };
+
+            // The officers' keys are in the rosters.
             let Some(chain) = chain else { continue };
-            let statements = file.unwrap_or_else(|error| {
-                findings.of_bundle(Verdict::Invalid, format!("`{SUSPENSIONS_PATH}`: {}", words(&error)));
-                Vec::new()
-            });
+            let statements: Vec<SignedSuspension> = match codec::decode(&file, SUSPENSIONS_BYTES_MAX) {
+                Ok(statements) => statements,
+                Err(error) => {
+                    findings.of_bundle(Verdict::Invalid, format!("`{SUSPENSIONS_PATH}`: {}", format_error(&error)));
+                    continue;
+                }
+            };
+
             for statement in statements {
                 match statement.verify_as_stated(chain, bundle.manifest().created, &Verifier) {
-                    Ok(verified) => all.push(verified.body().clone()),
+                    Ok(verified) => suspensions.push(verified.body().clone()),
                     Err(error) => {
                         // An unknown roster does not prove forgery: bundles omit conflicting rosters unless they were resolved.
                         let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
                         let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
-                        findings.of_bundle(verdict, format!("an officer's suspension: {}", words(&error)));
+                        findings.of_bundle(verdict, format!("an officer's suspension: {}", format_error(&error)));
                     }
                 }
             }
         }
-        all.sort_by(|a, b| (a.issued, a.hub, &a.role, a.until).cmp(&(b.issued, b.hub, &b.role, b.until)));
-        all.dedup();
-        Self(all)
+
+        // Several bundles may contain the same statement.
+        suspensions.sort_by(|a, b| (a.issued, a.hub, &a.role, a.until).cmp(&(b.issued, b.hub, &b.role, b.until)));
+        suspensions.dedup();
+        Self(suspensions)
     }
 
     /// Explains why `hub` was excluded from releases at time `at`.
     pub(crate) fn reason(&self, hub: &HubId, at: UnixSeconds) -> String {
-        let about = self.0.iter().filter(|body| body.hub == *hub && body.issued <= at);
-        // The list is sorted, so the first statement of each suspension has the earliest end time.
-        let mut known = None;
-        let in_force = about.filter(|body| {
-            let same = known == Some((body.issued, &body.role));
-            known = Some((body.issued, &body.role));
-            !same && at < body.until
-        });
-        in_force.last().map_or_else(
-            || "blocked by the sender's operators, or by an officer's suspension that is not in the bundle".to_owned(),
-            |body| format!("suspended by `{}`: {}", plain(&body.role), plain(&body.reason)),
-        )
+        let mut previous = None;
+        let mut in_force = None;
+        for body in self.0.iter().filter(|body| body.hub == *hub && body.issued <= at) {
+            // The list is sorted, so the first statement of each suspension has the earliest end time.
+            let suspension = Some((body.issued, &body.role));
+            if suspension != previous && at < body.until {
+                in_force = Some(body);
+            }
+            previous = suspension;
+        }
+
+        match in_force {
+            Some(body) => format!("suspended by `{}`: {}", plain(&body.role), plain(&body.reason)),
+            None => {
+                "blocked by the sender's operators, or by an officer's suspension that is not in the bundle".to_owned()
+            }
+        }
     }
 
     pub(crate) fn report(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
         let domain = |hub: &HubId| chain.current().hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
         // An officer lifts a suspension by signing it again with an earlier end.
         let suspensions = self.0.chunk_by(|a, b| (a.issued, a.hub, &a.role) == (b.issued, b.hub, &b.role));
-        let of = |statements: &[SuspensionBody]| {
+        let to_report = |statements: &[SuspensionBody]| {
             let shortest = statements.first()?;
             let original = statements.last()?;
             let note = if shortest.until < original.until { " (lifted early)" } else { "" };
@@ -99,6 +112,6 @@ impl Suspensions {
                 reason: plain(&original.reason) + note,
             })
         };
-        suspensions.filter_map(of).collect()
+        suspensions.filter_map(to_report).collect()
     }
 }

@@ -36,31 +36,44 @@ pub(crate) struct MembershipPeriod {
 
 /// Returns all membership periods, sorted by kind, country, name and time.
 pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
-    let mut terms: Vec<MembershipPeriod> = Vec::new();
-    let mut open: BTreeMap<MemberListing, usize> = BTreeMap::new();
     // The root is no member, so it is listed only if it has changed.
     let lists_root = !chain.root_replacements().is_empty();
+
+    let mut periods: Vec<MembershipPeriod> = Vec::new();
+    // The position in `periods` of each period that has not ended yet.
+    let mut ongoing: BTreeMap<MemberListing, usize> = BTreeMap::new();
     for roster in chain.in_force() {
+        let version = roster.version().0;
         let issued = roster.body().issued.0;
-        let mut before = std::mem::take(&mut open);
-        for standing in member_listings(roster).chain(lists_root.then(|| root_listing(roster))) {
-            let at = before.remove(&standing).unwrap_or_else(|| {
-                let roster = roster.version().0;
-                terms.push(MembershipPeriod { standing: standing.clone(), roster, since: issued, until: None });
-                terms.len() - 1
-            });
-            open.insert(standing, at);
+        let mut listings = member_listings(roster);
+        if lists_root {
+            listings.push(root_listing(roster));
         }
-        for at in before.into_values() {
-            if let Some(ended) = terms.get_mut(at) {
-                ended.until = Some(issued);
+
+        // An unchanged listing continues its period. Any other starts a new one.
+        let mut previous = std::mem::take(&mut ongoing);
+        for listing in listings {
+            if let Some(position) = previous.remove(&listing) {
+                ongoing.insert(listing, position);
+            } else {
+                ongoing.insert(listing.clone(), periods.len());
+                periods.push(MembershipPeriod { standing: listing, roster: version, since: issued, until: None });
+            }
+        }
+
+        // What this roster no longer lists has ended.
+        for position in previous.into_values() {
+            if let Some(period) = periods.get_mut(position) {
+                period.until = Some(issued);
             }
         }
     }
-    terms.sort_by_cached_key(|MembershipPeriod { standing, .. }| {
-        (standing.kind, standing.country.clone(), standing.name.clone())
+
+    // The sort is stable, so each member's periods stay in order of time.
+    periods.sort_by_cached_key(|period| {
+        (period.standing.kind, period.standing.country.clone(), period.standing.name.clone())
     });
-    terms
+    periods
 }
 
 fn root_listing(roster: &VerifiedRoster) -> MemberListing {
@@ -68,25 +81,41 @@ fn root_listing(roster: &VerifiedRoster) -> MemberListing {
     MemberListing { kind: MemberKind::Root, country: None, name: "root CA".to_owned(), status: "active", roles }
 }
 
-fn member_listings(roster: &VerifiedRoster) -> impl Iterator<Item = MemberListing> {
+/// Lists a roster's hubs, associates and officers. Only hubs can have another status than active.
+fn member_listings(roster: &VerifiedRoster) -> Vec<MemberListing> {
     let body = roster.body();
-    let active = |kind, country, name: &str, roles: String| MemberListing {
-        kind,
-        country,
-        name: plain(name),
-        status: "active",
-        roles,
-    };
-    let hubs = body.hubs.iter().map(move |hub| {
-        let status = hub.status.word();
+    let mut listings = Vec::new();
+
+    for hub in &body.hubs {
         let roles: Vec<String> = hub.roles.iter().map(|role| plain(role)).collect();
-        MemberListing { status, ..active(MemberKind::Hub, Some(hub.country.to_string()), &hub.domain, roles.join(" ")) }
-    });
-    let associates = body.associates.iter().map(move |associate| {
-        let country = Some(associate.jurisdiction.to_string());
-        active(MemberKind::Associate, country, &associate.name, associate.role.word().to_owned())
-    });
-    let officers =
-        body.officers.iter().map(move |officer| active(MemberKind::Officer, None, &officer.role, String::new()));
-    hubs.chain(associates).chain(officers)
+        listings.push(MemberListing {
+            kind: MemberKind::Hub,
+            country: Some(hub.country.to_string()),
+            name: plain(&hub.domain),
+            status: hub.status.word(),
+            roles: roles.join(" "),
+        });
+    }
+
+    for associate in &body.associates {
+        listings.push(MemberListing {
+            kind: MemberKind::Associate,
+            country: Some(associate.jurisdiction.to_string()),
+            name: plain(&associate.name),
+            status: "active",
+            roles: associate.role.word().to_owned(),
+        });
+    }
+
+    for officer in &body.officers {
+        listings.push(MemberListing {
+            kind: MemberKind::Officer,
+            country: None,
+            name: plain(&officer.role),
+            status: "active",
+            roles: String::new(),
+        });
+    }
+
+    listings
 }

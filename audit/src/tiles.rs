@@ -88,6 +88,7 @@ impl<'a> TreeBuilder<'a> {
         let full = std::mem::take(row);
         row.tile = full.tile + 1;
         self.compare(level, &full)?;
+
         let Some(above) = self.rows.get_mut(usize::from(level) + 1) else { return Ok(()) };
         above.hashes.push(root);
         if above.hashes.len() as u64 == TILE_WIDTH {
@@ -165,6 +166,7 @@ impl<'a> ReplayedTree<'a> {
                 Rc::new(Tile { id, hashes: read_tile(self.bundle, self.paths, id, width)?, above: OnceCell::new() })
             }
         };
+
         if cache.len() >= TILES_CACHED_MAX {
             cache.remove(0);
         }

@@ -107,40 +107,69 @@ pub fn verify(
     within: u64,
 ) -> Result<TimestampAudit, TimestampsError> {
     let bundle = Bundle::open(source)?;
-    let mut sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
-    for (log, size) in source.paths(2 * BUNDLE_FILES_MAX)?.iter().filter_map(|path| cresset_timestamp::parse_path(path))
-    {
-        sizes.entry(log).or_default().insert(size);
-    }
-    let mut logs = Vec::new();
-    for listed in bundle.manifest().logs.iter().filter(|listed| listed.own || sizes.contains_key(&listed.log)) {
-        let mut due = sizes.get(&listed.log).cloned().unwrap_or_default();
-        let mut log = StampedLog { origin: listed.origin.to_string(), size: listed.size.0, ..StampedLog::default() };
-        let mut frontier = Frontier::new();
-        let mut times = Vec::new();
-        for (number, width) in leaf_bundles(listed.size) {
-            let path = LogPaths(listed.log).leaves(number, width);
-            for leaf in decode_leaves(&bundle.require(&path)?).map_err(|_| TimestampsError::Leaves(path))? {
-                frontier.append(leaf.hash());
-                times.push(leaf.time.0);
-                if let Some(size) = due.take(&TreeSize(times.len() as u64)) {
-                    let checkpoint = Checkpoint { origin: listed.origin.clone(), size, root: frontier.root() };
-                    log.add_token(source, listed, &checkpoint, authorities);
-                }
-            }
+
+    // The manifest does not list the tokens. Their file names say which log and size they stamp.
+    let mut stamped_sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
+    for path in source.paths(2 * BUNDLE_FILES_MAX)? {
+        if let Some((log, size)) = cresset_timestamp::parse_path(&path) {
+            stamped_sizes.entry(log).or_default().insert(size);
         }
-        log.rejected.extend(due.into_iter().map(|size| RejectedTimestamp {
-            path: cresset_timestamp::path(&listed.log, size),
-            reason: "it covers leaves that the bundle lacks".to_owned(),
-            invalid: false,
-        }));
-        log.gaps = gaps(&times, &log.stamps, bundle.manifest().created.0, within);
-        logs.push(log);
+    }
+
+    let mut logs = Vec::new();
+    for listed in &bundle.manifest().logs {
+        let sizes = stamped_sizes.get(&listed.log).cloned().unwrap_or_default();
+        if listed.own || !sizes.is_empty() {
+            logs.push(verify_log(source, &bundle, listed, sizes, authorities, within)?);
+        }
     }
     Ok(TimestampAudit { within, logs })
 }
 
+/// Verifies a log's tokens, one for each of `stamped_sizes`, and finds the leaves not stamped `within` that many seconds.
+fn verify_log(
+    source: &dyn BundleSource,
+    bundle: &Bundle<'_>,
+    listed: &BundledLog,
+    mut stamped_sizes: BTreeSet<TreeSize>,
+    authorities: &TimestampAuthorities,
+    within: u64,
+) -> Result<StampedLog, TimestampsError> {
+    let mut log = StampedLog { origin: listed.origin.to_string(), size: listed.size.0, ..StampedLog::default() };
+
+    // A token covers the root at its size, so rebuild the tree leaf by leaf.
+    let mut frontier = Frontier::new();
+    let mut leaf_times = Vec::new();
+    for (number, width) in leaf_bundles(listed.size) {
+        let path = LogPaths(listed.log).leaves(number, width);
+        let leaves = decode_leaves(&bundle.require(&path)?).map_err(|_| TimestampsError::Leaves(path))?;
+        for leaf in leaves {
+            frontier.append(leaf.hash());
+            leaf_times.push(leaf.time.0);
+
+            let size = TreeSize(leaf_times.len() as u64);
+            if stamped_sizes.remove(&size) {
+                let checkpoint = Checkpoint { origin: listed.origin.clone(), size, root: frontier.root() };
+                log.add_token(source, listed, &checkpoint, authorities);
+            }
+        }
+    }
+
+    // The log never reached the sizes that remain.
+    for size in stamped_sizes {
+        log.rejected.push(RejectedTimestamp {
+            path: cresset_timestamp::path(&listed.log, size),
+            reason: "it covers leaves that the bundle lacks".to_owned(),
+            invalid: false,
+        });
+    }
+
+    log.gaps = gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
+    Ok(log)
+}
+
 impl StampedLog {
+    /// Reads and verifies the token for `checkpoint`, and adds it to the valid or to the rejected ones.
     fn add_token(
         &mut self,
         source: &dyn BundleSource,
@@ -155,11 +184,11 @@ impl StampedLog {
                 return self.rejected.push(RejectedTimestamp { path, reason: error.to_string(), invalid: true });
             }
         };
-        let verified = TimestampToken::from_response(&response)
-            .and_then(|token| token.covers(checkpoint).and_then(|()| token.is_from(trusted)).map(|()| token.time));
-        match verified {
-            Ok(time) => self.stamps.push(VerifiedTimestamp { size: checkpoint.size.0, time: time.0 }),
+
+        match verify_token(&response, checkpoint, trusted) {
+            Ok(time) => self.stamps.push(VerifiedTimestamp { size: checkpoint.size.0, time }),
             Err(error) => {
+                // A token of an authority that the auditor did not name may still be genuine.
                 let invalid = !matches!(error, TimestampError::Untrusted(_));
                 self.rejected.push(RejectedTimestamp { path, reason: error.to_string(), invalid });
             }
@@ -167,27 +196,49 @@ impl StampedLog {
     }
 }
 
+/// Returns the time of a token that covers `checkpoint` and comes from a trusted authority.
+fn verify_token(
+    response: &[u8],
+    checkpoint: &Checkpoint,
+    trusted: &TimestampAuthorities,
+) -> Result<u64, TimestampError> {
+    let token = TimestampToken::from_response(response)?;
+    token.covers(checkpoint)?;
+    token.is_from(trusted)?;
+    Ok(token.time.0)
+}
+
 /// Finds the gaps, given each leaf's time. The export time is only a claim, so the newest leaf's time is used if later.
 fn gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within: u64) -> Vec<TimestampGap> {
     let end = times.iter().copied().fold(exported, u64::max);
     let mut gaps = Vec::<TimestampGap>::new();
+
+    // A stamp covers all leaves below its size. Going backwards, `stamped` is the earliest time that covers the
+    // leaf.
     let mut later_stamps = stamps.iter().rev().peekable();
     let mut stamped = None::<u64>;
     for (index, &dated) in (0..times.len() as u64).rev().zip(times.iter().rev()) {
         while let Some(stamp) = later_stamps.next_if(|stamp| stamp.size > index) {
             stamped = Some(stamped.map_or(stamp.time, |time| time.min(stamp.time)));
         }
+
         let kind = match stamped {
             None if stamps.is_empty() || end - dated > within => GapKind::Unstamped,
             Some(time) if time.saturating_sub(dated) > within => GapKind::Late,
             Some(time) if dated.saturating_sub(time) > CLOCK_SKEW_SECONDS_MAX => GapKind::Postdated,
             _ => continue,
         };
-        match gaps.last_mut().filter(|gap| (gap.kind, gap.stamped, gap.first) == (kind, stamped, index + 1)) {
-            Some(gap) => (gap.first, gap.dated) = (index, dated),
-            None => gaps.push(TimestampGap { kind, first: index, last: index, dated, stamped }),
+
+        match gaps.last_mut() {
+            // Extend the gap that starts at the next leaf, if it has the same cause.
+            Some(gap) if gap.first == index + 1 && gap.kind == kind && gap.stamped == stamped => {
+                gap.first = index;
+                gap.dated = dated;
+            }
+            _ => gaps.push(TimestampGap { kind, first: index, last: index, dated, stamped }),
         }
     }
+
     gaps.reverse();
     gaps
 }
@@ -209,18 +260,21 @@ fn is_beyond(token: &RejectedTimestamp, size: u64) -> bool {
 }
 
 impl fmt::Display for TimestampAudit {
+    /// Writes the verdict, and then for each log its stamps, gaps and rejected tokens.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.defect() {
             None => writeln!(out, "STAMPED: every leaf that is due has a time stamp within {} s", self.within)?,
             Some(Verdict::Invalid) => writeln!(out, "INVALID: a time stamp is damaged or does not match the leaves")?,
             Some(_) => writeln!(out, "INCOMPLETE: not every leaf has a time stamp within {} s", self.within)?,
         }
+
         for log in &self.logs {
             write!(out, "\nLog {}: {} leaves, {} valid time stamps", log.origin, log.size, log.stamps.len())?;
             match log.stamps.last() {
                 Some(last) => writeln!(out, ", the last over {} leaves at {}", last.size, when(last.time))?,
                 None => writeln!(out)?,
             }
+
             for gap in log.gaps.iter().take(LINES_MAX) {
                 let stamped = match (gap.kind, gap.stamped) {
                     (GapKind::Late, Some(time)) => format!("first stamped at {}", when(time)),
@@ -229,6 +283,7 @@ impl fmt::Display for TimestampAudit {
                 };
                 writeln!(out, "  GAP leaves {} to {}: dated from {}, {stamped}", gap.first, gap.last, when(gap.dated))?;
             }
+
             for token in log.rejected.iter().take(LINES_MAX) {
                 writeln!(out, "  REJECTED {}: {}", token.path, token.reason)?;
             }
@@ -236,6 +291,7 @@ impl fmt::Display for TimestampAudit {
                 writeln!(out, "  and more: see --json")?;
             }
         }
+
         write!(
             out,
             "\nThis checks only the times of the leaves. Use `cresset-audit replay` to verify that the hub signed them."

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::bundle::Bundle;
 use crate::source::TITLES_PATH;
-use crate::words::{chain, plain};
+use crate::words::{format_error, plain};
 
 const FILE_BYTES_MAX: usize = 256 << 20;
 
@@ -30,12 +30,14 @@ impl ObjectTitles {
         let mut titles = Self::default();
         for bundle in bundles {
             let Some(own) = bundle.proven_own_log() else { continue };
-            let file = bundle.unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| chain(&error));
+            let file = bundle.unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
             match file.and_then(|file| parse(&file.unwrap_or_default())) {
                 Ok(found) => titles.by_log.entry(own.log).or_default().extend(found),
-                Err(why) => {
+                Err(reason) => {
                     let origin = &own.origin;
-                    titles.faults.insert(format!("The titles of {origin} are not shown: {why}. Ask for a new export."));
+                    titles
+                        .faults
+                        .insert(format!("The titles of {origin} are not shown: {reason}. Ask for a new export."));
                 }
             }
         }
@@ -51,7 +53,7 @@ impl ObjectTitles {
     }
 
     /// Returns notes for the report on the reliability or absence of titles.
-    pub(crate) fn notes(&self) -> Vec<String> {
+    pub(crate) fn reliability_notes(&self) -> Vec<String> {
         let general = if self.is_empty() {
             "There are no titles. A hub can add them with `cresset export --titles`."
         } else {

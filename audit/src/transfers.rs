@@ -92,7 +92,8 @@ impl TransferRecords {
     pub(crate) fn note_import(&mut self, identity: TransferredObjectId, view: LoggedImport) {
         match self.imports.get_mut(&identity) {
             Some(first) => {
-                (first.latest, first.tlp) = (view.latest, first.tlp.max(view.tlp));
+                first.latest = view.latest;
+                first.tlp = first.tlp.max(view.tlp);
                 first.proof = first.proof.max(view.proof);
             }
             None => {
@@ -144,7 +145,7 @@ impl TransferLedger {
 
     /// The short name of a partner's hub, if the partner's roster is available.
     pub(crate) fn hub_abroad(&self, consortium: &ConsortiumId, hub: &HubId) -> Option<&str> {
-        Some(self.partners.get(consortium)?.roster.as_ref()?.1.short(hub))
+        Some(self.partners.get(consortium)?.roster.as_ref()?.1.short_name(hub))
     }
 
     /// The short name of the hub that an import's proof shows to be its origin.

@@ -63,15 +63,19 @@ impl OpenRelease {
         kind: LeafKind,
     ) -> Result<Vec<PermittedView>, &'static str> {
         self.count(kind);
+
         if (share.uuid, share.version) != (self.share.uuid, self.share.version) {
             return Err("its RELEASE is for another object");
         }
         if share.marking.tlp > audit.strictest.tlp || share.marking.pap > audit.strictest.pap {
             return Err("the view is marked more strictly than its object");
         }
+
         let Some(views) = &self.views else { return Ok(Vec::new()) };
-        let fits = |view: &&PermittedView| (view.tlp, view.pap) == (share.marking.tlp, share.marking.pap);
-        let permitted: Vec<PermittedView> = views.iter().filter(fits).cloned().collect();
+        let has_same_marking = |view: &&PermittedView| (view.tlp, view.pap) == (share.marking.tlp, share.marking.pap);
+        let permitted: Vec<PermittedView> = views.iter().filter(has_same_marking).cloned().collect();
+
+        // Views with the same marking need the same kind of leaf, so the first stands for all.
         match permitted.first() {
             None => Err("its RELEASE permits no view of this marking"),
             Some(view) if view.leaf_kind() == kind => Ok(permitted),
@@ -82,13 +86,19 @@ impl OpenRelease {
 
     /// Counts an undisclosed leaf as a PUBLISH if the release still expects one of this kind. Returns the candidate views.
     pub(crate) fn unopened(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
-        let views = self.views.as_ref().filter(|_| self.outstanding() > 0)?;
+        if self.outstanding() == 0 {
+            return None;
+        }
+
+        let views = self.views.as_ref()?;
         let permitted: Vec<PermittedView> = views.iter().filter(|view| view.leaf_kind() == kind).cloned().collect();
         let seen = if kind == LeafKind::Private { self.direct } else { self.published - self.direct };
-        (permitted.len() > seen as usize).then(|| {
-            self.count(kind);
-            permitted
-        })
+        if permitted.len() <= seen as usize {
+            return None;
+        }
+
+        self.count(kind);
+        Some(permitted)
     }
 
     pub(crate) fn object(&self) -> (ObjectUuid, ObjectVersion) {

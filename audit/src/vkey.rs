@@ -28,6 +28,7 @@ impl NamedKey {
         let (id, data) = rest.split_once('+')?;
         let data = data_encoding::BASE64.decode(data.as_bytes()).ok()?;
         let (kind, body) = data.split_first()?;
+
         let (key, expected) = if *kind == TYPE_UNASSIGNED
             && let Some((long_id, key)) = parse_supported_key(body)
         {
@@ -37,6 +38,7 @@ impl NamedKey {
             // Other key types compute their ids differently. Such keys never match, so their ids are not checked.
             (VerifierPublicKey::Foreign(data.clone()), None)
         };
+
         let id = data_encoding::HEXLOWER.decode(id.as_bytes()).ok().filter(|id| id.len() == 4)?;
         let fits = expected.is_none_or(|expected| expected.0.as_slice() == id);
         (fits && !name.is_empty()).then(|| Self { name: name.to_owned(), key })

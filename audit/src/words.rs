@@ -3,7 +3,7 @@
 use cresset_protocol::log::leaf::WithdrawReason;
 
 /// Formats an error with its chain of sources, outermost first.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+pub(crate) fn format_error(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

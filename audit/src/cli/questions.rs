@@ -82,13 +82,16 @@ pub(super) struct CommonQueryArgs {
 impl ReleasesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let Self { from, to, tlp, unnamed, history, mut asked } = self;
+
         // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
         asked.audit.terms.hub.extend(from.iter().cloned());
+
         // A bundle that was limited to one recipient must not be accepted for a query about another.
         let concerning = &mut asked.audit.concerning;
         if !concerning.is_empty() && (from.is_empty() || from.iter().any(|hub| !concerning.contains(hub))) {
             concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
         }
+
         let period = asked.audit.period();
         let filter = ReleaseFilter { from, to, period, tlp, unnamed };
         let query = if history { AuditQuery::History(filter) } else { AuditQuery::Releases(filter) };
@@ -105,8 +108,10 @@ impl JourneyArgs {
 impl MatchesArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let mut filter = MatchFilter::default();
-        (filter.askers, filter.holders) = (self.asker, self.holder);
-        (filter.period, filter.daily) = (self.asked.audit.period(), self.daily);
+        filter.askers = self.asker;
+        filter.holders = self.holder;
+        filter.period = self.asked.audit.period();
+        filter.daily = self.daily;
         self.asked.run(&AuditQuery::Matches(filter), json)
     }
 }
@@ -125,6 +130,7 @@ impl CommonQueryArgs {
         self.run(&question, json)
     }
 
+    /// Replays the bundles, prints the answer to `question`, and returns the exit code of the verdict.
     fn run(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
         let format = match (json, self.csv) {
             (true, true) => {
@@ -134,24 +140,30 @@ impl CommonQueryArgs {
             (false, true) => QueryOutputFormat::Csv,
             (false, false) => QueryOutputFormat::Table,
         };
+
+        // A question about the rosters alone can be answered without the hubs' private records.
         let is_public = question.needs() == RetainedData::Rosters;
         if self.audit.terms.public_only && !is_public {
             return Err(AuditUsageError::usage("this question needs private records", "leave out --public-only").into());
         }
         self.audit.terms.public_only = is_public;
-        let examined = self.audit.examine(question.needs())?;
-        let answer = question.answer(&examined, self.unverified).map_err(|error| match &error {
+
+        let replay = self.audit.examine(question.needs())?;
+        let answer = question.answer(&replay, self.unverified).map_err(|error| match &error {
             AuditQueryError::UnknownObject(cause) => AuditUsageError::not_found(
                 cause,
                 "check the UUID, and add its owner's bundle for the time of its release",
             ),
             _ => AuditUsageError::usage(&error.to_string(), "name a hub by its country code or its domain"),
         })?;
+
         print_with(|out| answer.write(format, out))?;
+
+        // CSV has no place for the summary and the evidence, so they go to stderr.
         if format == QueryOutputFormat::Csv {
             eprint!("{}", answer.remarks());
         }
-        Ok(examined.report.verdict().exit_code_for(self.audit.require))
+        Ok(replay.report.verdict().exit_code_for(self.audit.require))
     }
 }
 

@@ -24,24 +24,33 @@ pub(super) struct ReplayArgs {
 }
 
 impl ReplayArgs {
+    /// Replays the bundles, writes the requested reports, and returns the exit code of the verdict.
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let examined =
-            self.audit.examine(if self.html.is_some() { RetainedData::Releases } else { RetainedData::Nothing })?;
-        let report = &examined.report;
-        self.report.as_deref().map(|path| write(path, "report", &report.to_text())).transpose()?;
-        self.html.as_deref().map(|path| write(path, "page", &page::render(&examined))).transpose()?;
-        let result = || format!("{} result sha256:{}\n", report.verdict(), report.digest());
+        // Only the HTML page lists single releases.
+        let retained = if self.html.is_some() { RetainedData::Releases } else { RetainedData::Nothing };
+        let replay = self.audit.examine(retained)?;
+        let report = &replay.report;
+
+        if let Some(path) = &self.report {
+            write(path, "report", &report.to_text())?;
+        }
+        if let Some(path) = &self.html {
+            write(path, "page", &page::render(&replay))?;
+        }
+
+        let verdict_line = || format!("{} result sha256:{}\n", report.verdict(), report.digest());
         if json {
             print(&report.to_json())?;
-            eprint!("{}", result());
+            eprint!("{}", verdict_line());
         } else if self.report.is_some() || self.html.is_some() {
-            print(&result())?;
+            print(&verdict_line())?;
             if report.verdict() == Verdict::SignedOnly {
                 eprintln!("{}", report.confirmation_in_words().join("\n"));
             }
         } else {
             print(&report.to_text())?;
         }
+
         Ok(report.verdict().exit_code_for(self.audit.require))
     }
 }

@@ -28,8 +28,9 @@ impl VerifyTilesArgs {
             let hint = "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION";
             return Err(AuditUsageError::usage(&cause, hint).into());
         }
+
         let result = static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.chain()?);
-        print(&match &result {
+        let output = match &result {
             _ if json => {
                 let log = result.as_ref().ok();
                 let reason = result.as_ref().err();
@@ -40,7 +41,8 @@ impl VerifyTilesArgs {
                 format!("VERIFIED: {}\n  {} leaves, root {}\n  signed {time}\n", log.origin, log.size, log.root)
             }
             Err(reason) => format!("NOT VERIFIED: {reason}\n"),
-        })?;
+        };
+        print(&output)?;
         Ok(if result.is_ok() { 0 } else { DOES_NOT_VERIFY })
     }
 }

@@ -83,41 +83,58 @@ impl AuditArgs {
 
     /// Replays the bundles, with a progress bar if stderr is a terminal.
     pub(super) fn examine(&self, keep: RetainedData) -> Result<ReplayOutput> {
-        if self.since.zip(self.terms.until).is_some_and(|(since, until)| since > until) {
+        if let (Some(since), Some(until)) = (self.since, self.terms.until)
+            && since > until
+        {
             return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
         }
-        let located: Vec<_> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
-        let request = self.terms.request(located.iter().map(|source| &**source).collect())?;
-        let abroad: Vec<_> = self.partner_bundle.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
+
+        let sources: Vec<_> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
+        let request = self.terms.request(sources.iter().map(|source| &**source).collect())?;
+
+        // Transfers to and from other consortia are compared with the partners' own records.
+        let partner_sources: Vec<_> = self.partner_bundle.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
         let mut partners = PartnerEvidence::default();
-        partners.sources.extend(abroad.iter().map(|source| &**source as &dyn BundleSource));
+        for source in &partner_sources {
+            partners.sources.push(source.as_ref());
+        }
         partners.consortia.clone_from(&self.partner_consortium);
         for path in &self.partner_roster {
             partners.rosters.push(read_roster(path)?);
         }
+
         let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
         let bar = ProgressBar::no_length().with_style(style);
-        let observer = |stage, done, total| {
-            if bar.length() != Some(total) || done < bar.position() {
-                bar.reset();
-                bar.set_length(total);
-                bar.set_prefix(if stage == ReplayStage::Files { "Checking files" } else { "Replaying leaves" });
-            }
-            bar.set_position(done);
-        };
+        let observer = |stage, done, total| update_progress_bar(&bar, stage, done, total);
         let options =
             ReplayOptions { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
-        let examined = examine_across(&request, &options, &partners);
+        let result = examine_across(&request, &options, &partners);
         bar.finish_and_clear();
-        let examined = examined.map_err(|unreadable| {
-            let path = self.bundles.iter().chain(&self.partner_bundle).nth(unreadable.position);
-            AuditUsageError::unreadable(path.map_or(Path::new(""), PathBuf::as_path), &unreadable.fault)
-        })?;
-        if (1..self.bundles.len()).contains(&examined.report.bundles.len()) {
+
+        let output =
+            result.map_err(|error| AuditUsageError::unreadable(self.bundle_path(error.position), &error.fault))?;
+        let distinct_bundles = output.report.bundles.len();
+        if distinct_bundles > 0 && distinct_bundles < self.bundles.len() {
             eprintln!("note: the same bundle was named more than once, and counts once");
         }
-        Ok(examined)
+        Ok(output)
     }
+
+    /// Returns the path of the bundle at `position`. The partners' bundles come after the audited ones.
+    fn bundle_path(&self, position: usize) -> &Path {
+        let path = self.bundles.iter().chain(&self.partner_bundle).nth(position);
+        path.map_or(Path::new(""), PathBuf::as_path)
+    }
+}
+
+fn update_progress_bar(bar: &ProgressBar, stage: ReplayStage, done: u64, total: u64) {
+    let is_new_stage = bar.length() != Some(total) || done < bar.position();
+    if is_new_stage {
+        bar.reset();
+        bar.set_length(total);
+        bar.set_prefix(if stage == ReplayStage::Files { "Checking files" } else { "Replaying leaves" });
+    }
+    bar.set_position(done);
 }
 
 impl RequirementArgs {

@@ -22,36 +22,40 @@ pub(super) struct TimestampsArgs {
     #[arg(long, value_name = "FILE")]
     authority: PathBuf,
     /// Report a gap if a leaf gets no time stamp within this duration.
-    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = parse_seconds)]
     within: u64,
 }
 
-fn seconds(text: &str) -> Result<u64, String> {
+fn parse_seconds(text: &str) -> Result<u64, String> {
     let seconds = text.parse::<SignedDuration>().ok().and_then(|duration| u64::try_from(duration.as_secs()).ok());
     seconds.ok_or_else(|| "invalid duration; use a form like 90s, 5m or 24h".to_owned())
 }
 
 impl TimestampsArgs {
+    /// Verifies the bundle's time stamps, prints the result, and returns the exit code.
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let authorities =
-            TimestampAuthorities::parse(&read(&self.authority, AUTHORITIES_BYTES_MAX)?).ok_or_else(|| {
-                let cause = format!("`{}` contains no valid certificate", self.authority.display());
-                AuditUsageError::usage(&cause, "get the time-stamp authority's certificate, or its CA's, in PEM or DER")
-            })?;
+        let certificates = read(&self.authority, AUTHORITIES_BYTES_MAX)?;
+        let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
+            let cause = format!("`{}` contains no valid certificate", self.authority.display());
+            let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";
+            return Err(AuditUsageError::usage(&cause, hint).into());
+        };
+
         let result = match timestamps::verify(&*locate(&self.bundle)?, &authorities, self.within) {
             Err(TimestampsError::Bundle(fault)) => return Err(AuditUsageError::unreadable(&self.bundle, &fault).into()),
             other => other?,
         };
+
         let code = result.defect().map_or(0, Verdict::exit_code);
         if json {
-            let result = serde_json::json!({
+            let output = serde_json::json!({
                 "format": "cresset-audit-timestamps/1",
                 "verdict": result.defect().map_or("STAMPED", Verdict::name),
                 "exit_code": code,
                 "within": result.within,
                 "logs": result.logs,
             });
-            print(&format!("{result:#}\n"))?;
+            print(&format!("{output:#}\n"))?;
         } else {
             print(&format!("{result}\n"))?;
         }

@@ -43,30 +43,37 @@ pub(super) struct WatchArgs {
 }
 
 impl WatchArgs {
+    /// Scans the inboxes for new bundles in an endless loop. With `--once`, scans once and returns the exit code.
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let mut watcher = Watcher::open(&self.state, self.consortium)
             .with_context(|| format!("cannot use the state directory `{}`", self.state.display()))?;
-        let mut earlier: Option<WatchStatus> = None;
+
+        let mut previous_status: Option<WatchStatus> = None;
         loop {
             let now = self.now.unwrap_or(UnixSeconds(SystemTime::UNIX_EPOCH.elapsed()?.as_secs()));
             let new_leaves = watcher.scan(&self.inboxes, now)?;
-            let status =
-                watcher.status(&WatchLimits { now, max_age: u64::from(self.max_age_hours) * 3_600, since: self.since });
-            if earlier.as_ref() != Some(&status) {
-                print(&if json {
+            let max_age = u64::from(self.max_age_hours) * 3_600;
+            let status = watcher.status(&WatchLimits { now, max_age, since: self.since });
+
+            // Print only changes, so that an idle watcher stays silent.
+            if previous_status.as_ref() != Some(&status) {
+                let output = if json {
                     serde_json::to_string(&status)? + "\n"
                 } else {
-                    status.to_text(new_leaves, earlier.as_ref())
-                })?;
+                    status.to_text(new_leaves, previous_status.as_ref())
+                };
+                print(&output)?;
             }
+
             if let Some(path) = &self.metrics {
                 replace_file(path, status.to_metrics(now).as_bytes())
                     .with_context(|| format!("cannot write `{}`", path.display()))?;
             }
+
             if self.once {
                 return Ok(status.exit_code());
             }
-            earlier = Some(status);
+            previous_status = Some(status);
             std::thread::sleep(SCAN_INTERVAL);
         }
     }

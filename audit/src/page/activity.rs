@@ -43,34 +43,43 @@ pub(super) struct WithdrawalCompliance<'h> {
 }
 
 impl<'h> SharingActivity<'h> {
+    /// Counts the releases and deliveries in `period`, and collects how the recipients responded to withdrawals.
     pub(super) fn of(history: &'h AuditHistory, period: Period) -> Self {
         let mut releases = Vec::new();
         let mut objects = BTreeSet::new();
         let mut red_to_unnamed = 0;
         let mut deliveries: BTreeMap<Tlp, BTreeMap<(HubId, HubId), u64>> = BTreeMap::new();
         let mut withdrawals = BTreeMap::new();
+
         for (log, release) in history.releases() {
             let is_in_period = period.contains(UnixSeconds(release.time));
-            let holdings = history.holdings(log, release);
-            if let Some(tlp) = holdings.iter().map(|holding| holding.tlp).max().filter(|_| is_in_period) {
+            let copies = history.holdings(log, release);
+            if is_in_period && let Some(tlp) = copies.iter().map(|copy| copy.tlp).max() {
                 releases.push((release.time, tlp));
                 objects.insert(release.object);
             }
-            for holding in holdings {
+
+            for copy in copies {
                 if is_in_period {
-                    *deliveries.entry(holding.tlp).or_default().entry((log.hub, holding.hub)).or_default() += 1;
-                    red_to_unnamed += u64::from(holding.tlp == Tlp::Red && !holding.is_named);
+                    let by_hub_pair = deliveries.entry(copy.tlp).or_default();
+                    *by_hub_pair.entry((log.hub, copy.hub)).or_default() += 1;
+                    if copy.tlp == Tlp::Red && !copy.is_named {
+                        red_to_unnamed += 1;
+                    }
                 }
-                let withdrawn =
-                    holding.withdrawn.filter(|(time, _)| is_in_period || period.contains(UnixSeconds(*time)));
-                if let Some((time, class)) = withdrawn {
+
+                // A withdrawal counts if either it or its release falls in the period.
+                let Some((time, class)) = copy.withdrawn else { continue };
+                if is_in_period || period.contains(UnixSeconds(time)) {
                     let owner = log.hub;
-                    let object = release.object;
-                    let new = || Withdrawal { owner, release, time, class, holders: BTreeMap::new() };
-                    withdrawals.entry((owner, object, class)).or_insert_with(new).note(&holding, time);
+                    withdrawals
+                        .entry((owner, release.object, class))
+                        .or_insert_with(|| Withdrawal { owner, release, time, class, holders: BTreeMap::new() })
+                        .note(&copy, time);
                 }
             }
         }
+
         let mut withdrawals: Vec<Withdrawal<'h>> = withdrawals.into_values().collect();
         withdrawals.sort_by_key(|withdrawal| withdrawal.time);
         Self { history, period, releases, objects: objects.len() as u64, deliveries, red_to_unnamed, withdrawals }
@@ -83,7 +92,7 @@ impl<'h> SharingActivity<'h> {
     /// The hubs whose response to any withdrawal is in this state.
     pub(super) fn hubs_in(&self, state: CopyState) -> BTreeSet<&'h str> {
         let hubs = self.withdrawals.iter().flat_map(|withdrawal| withdrawal.hubs_in(state));
-        hubs.map(|hub| self.history.names.long(hub)).collect()
+        hubs.map(|hub| self.history.names.long_name(hub)).collect()
     }
 }
 
@@ -92,18 +101,20 @@ impl<'h> Withdrawal<'h> {
         self.holders.iter().filter(move |(_, response)| response.state == state).map(|(hub, _)| hub)
     }
 
-    fn note(&mut self, holding: &RecipientCopy<'h>, withdrawn: u64) {
-        if matches!(holding.state, CopyState::NoReceipt | CopyState::Refused) {
+    fn note(&mut self, copy: &RecipientCopy<'h>, withdrawn: u64) {
+        if matches!(copy.state, CopyState::NoReceipt | CopyState::Refused) {
             return;
         }
-        let none =
-            WithdrawalCompliance { state: holding.state, stopped_after: None, destroyed_after: None, kept_on: None };
-        let response = self.holders.entry(holding.hub).or_insert(none);
+
+        let no_response =
+            WithdrawalCompliance { state: copy.state, stopped_after: None, destroyed_after: None, kept_on: None };
+        let response = self.holders.entry(copy.hub).or_insert(no_response);
+
         // Clamp to zero: with clock skew, the recipient's reaction may be dated before the withdrawal.
-        let after = |time: Option<u64>| time.map(|time| time.saturating_sub(withdrawn));
-        response.state = response.state.max(holding.state);
-        response.stopped_after = response.stopped_after.max(after(holding.stopped.or(holding.destroyed)));
-        response.destroyed_after = response.destroyed_after.max(after(holding.destroyed));
-        response.kept_on = response.kept_on.or(holding.kept_on);
+        let delay = |time: Option<u64>| time.map(|time| time.saturating_sub(withdrawn));
+        response.state = response.state.max(copy.state);
+        response.stopped_after = response.stopped_after.max(delay(copy.stopped.or(copy.destroyed)));
+        response.destroyed_after = response.destroyed_after.max(delay(copy.destroyed));
+        response.kept_on = response.kept_on.or(copy.kept_on);
     }
 }

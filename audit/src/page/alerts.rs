@@ -37,7 +37,7 @@ pub(super) fn render(report: &AlertReport) -> String {
 }
 
 /// Returns each step's time, its delay since the sender learned of the incident, and its description.
-fn rows(timeline: &AlertTimeline) -> Vec<(String, String, &str)> {
+fn build_rows(timeline: &AlertTimeline) -> Vec<(String, String, &str)> {
     let time = |seconds: u64| formatted(seconds, "%-d %b %Y, %H:%M:%S");
     let mut rows = Vec::from_iter(timeline.aware.map(|aware| (time(aware), String::new(), "The sender becomes aware")));
     for step in timeline.steps.iter().take(STEPS_MAX) {

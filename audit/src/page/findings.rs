@@ -33,6 +33,7 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
         cards.extend(of_activity(activity));
     }
     cards.extend(of_notices(report));
+
     let unsigned = report.bundles.iter().filter(|bundle| bundle.signed.is_none()).count() as u64;
     if unsigned > 0 && report.verdict() < Verdict::Diverged {
         let title = format!("{} without the exporting hub's signature", count(unsigned, "bundle"));
@@ -42,7 +43,8 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
     FindingsSection { has_faults, cards }.to_string()
 }
 
-fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
+/// Returns the headline for findings with this verdict, and what the reader should do about them.
+const fn advice_for_verdict(verdict: Verdict) -> Option<(&'static str, &'static str)> {
     let (title, action) = match verdict {
         Verdict::Invalid => (
             "Verification failed",
@@ -69,26 +71,43 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
         }
         Verdict::Witnessed => return None,
     };
+
+    Some((title, action))
+}
+
+/// Builds the card that quotes the findings with this verdict, or `None` if there is nothing to say about it.
+fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
+    let (title, general_action) = advice_for_verdict(verdict)?;
+
+    // For missing confirmations, the report may have more specific advice.
     let remedy = report.confirmation.as_ref().and_then(|confirmation| confirmation.remedy.as_deref());
-    let action = remedy.filter(|_| verdict == Verdict::SignedOnly).unwrap_or(action);
+    let action = match remedy {
+        Some(remedy) if verdict == Verdict::SignedOnly => remedy,
+        _ => general_action,
+    };
+
     let findings = report.findings.iter().filter(|finding| finding.verdict == verdict.name());
     let mut details: Vec<String> = findings.map(|finding| report.finding_in_words(finding)).collect();
     if details.is_empty() {
+        // A log can have a verdict without any finding. Then name the logs instead.
         let logs = report.logs.iter().filter(|log| log.in_scope && log.verdict == verdict.name());
         details.extend(logs.map(|log| format!("{verdict} {}: {}", log.origin, verdict.words())));
     }
     if details.is_empty() && report.verdict() != verdict {
         return None;
     }
+
     if details.len() > QUOTED_MAX {
         let at_least = if report.findings_omitted > 0 { "at least " } else { "" };
         let more = format!("and {at_least}{} more, in the full report", details.len() - QUOTED_MAX);
         details.truncate(QUOTED_MAX);
         details.push(more);
     }
+
     Some(FindingCard { tone: tone(verdict), title: title.to_owned(), action, details })
 }
 
+/// Builds one card for expired rosters and one for silent logs, if the report has such notices.
 fn of_notices(report: &Report) -> Vec<FindingCard<'static>> {
     let mut silences =
         card("note", "A log was silent", "Ask the hub why. A running hub logs something every ten minutes.");
@@ -97,12 +116,14 @@ fn of_notices(report: &Report) -> Vec<FindingCard<'static>> {
         "The roster had expired",
         "Ask the officers why they renewed it late, and whether all members still qualified.",
     );
+
     for notice in &report.notices {
         match notice {
             Notice::Silence { .. } => silences.details.push(notice.to_string()),
             Notice::ExpiredRoster { .. } => rosters.details.push(notice.to_string()),
         }
     }
+
     let mut cards = vec![rosters, silences];
     cards.retain(|card| !card.details.is_empty());
     for card in cards.iter_mut().filter(|card| card.details.len() > QUOTED_MAX) {
@@ -112,32 +133,28 @@ fn of_notices(report: &Report) -> Vec<FindingCard<'static>> {
     cards
 }
 
+/// Builds the cards for sharing that deserves a question: TLP:RED for unnamed hubs, and withdrawn copies that
+/// remain.
 fn of_activity(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
     let mut cards = Vec::new();
     if activity.red_to_unnamed > 0 {
         let action = "List the cases with `cresset-audit releases --tlp red --unnamed`, and ask the sender.";
         cards.push(card("bad", "TLP:RED went to a hub that was not named", action));
     }
-    let states = [
-        (
-            CopyState::Unanswered,
-            "open",
-            "A withdrawal is not answered by",
-            "Ask whether the material is still in use. A hub that was offline complies when it returns.",
-        ),
-        (
-            CopyState::Kept,
-            "note",
-            "Withdrawn material is kept on a legal ground by",
-            "Ask whether that ground still applies.",
-        ),
-    ];
-    for (state, tone, title, action) in states {
-        let hubs = activity.hubs_in(state);
-        if !hubs.is_empty() {
-            cards.push(card(tone, &format!("{title} {}", list(hubs)), action));
-        }
+
+    let unanswered = activity.hubs_in(CopyState::Unanswered);
+    if !unanswered.is_empty() {
+        let title = format!("A withdrawal is not answered by {}", list(unanswered));
+        let action = "Ask whether the material is still in use. A hub that was offline complies when it returns.";
+        cards.push(card("open", &title, action));
     }
+
+    let keepers = activity.hubs_in(CopyState::Kept);
+    if !keepers.is_empty() {
+        let title = format!("Withdrawn material is kept on a legal ground by {}", list(keepers));
+        cards.push(card("note", &title, "Ask whether that ground still applies."));
+    }
+
     cards
 }
 

@@ -36,11 +36,11 @@ pub(super) fn render(activity: &SharingActivity<'_>) -> String {
 impl MatrixSection<'_> {
     fn sender_name(&self, hub: &HubId) -> &str {
         let names = &self.activity.history.names;
-        if self.hubs.len() > EXACT_HUBS_MAX { names.short(hub) } else { names.long(hub) }
+        if self.hubs.len() > EXACT_HUBS_MAX { names.short_name(hub) } else { names.long_name(hub) }
     }
 
     /// The CSS class and the text of each cell in a sender's row.
-    fn cells(&self, pairs: &BTreeMap<(HubId, HubId), u64>, from: &HubId) -> Vec<(String, String)> {
+    fn build_cells(&self, pairs: &BTreeMap<(HubId, HubId), u64>, from: &HubId) -> Vec<(String, String)> {
         let highest = pairs.values().copied().max().unwrap_or(1);
         let cell = |to: &HubId| match pairs.get(&(*from, *to)) {
             _ if from == to => ("self".to_owned(), String::new()),
@@ -55,7 +55,7 @@ impl MatrixSection<'_> {
     }
 }
 
-const fn meaning(tlp: &Tlp) -> &'static str {
+const fn describe_tlp(tlp: &Tlp) -> &'static str {
     match tlp {
         Tlp::Clear => "may be made public",
         Tlp::Green => "for the community",

@@ -41,10 +41,12 @@ struct AuditPage<'a> {
 pub fn render(examined: &ReplayOutput) -> String {
     let report = &examined.report;
     let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
-    let history = examined.history.as_ref().filter(|_| report.verdict() < Verdict::Diverged);
-    let activity =
-        history.filter(|history| !history.senders().is_empty()).map(|history| SharingActivity::of(history, period));
+    let history = if report.verdict() < Verdict::Diverged { examined.history.as_ref() } else { None };
+    let activity = history
+        .filter(|history| !history.audited_hubs().is_empty())
+        .map(|history| SharingActivity::of(history, period));
     let activity = activity.as_ref();
+
     let page = AuditPage {
         report,
         activity,
@@ -63,11 +65,16 @@ pub fn render(examined: &ReplayOutput) -> String {
 fn scope(report: &Report) -> String {
     let newest = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
     let end = [report.until, newest].into_iter().flatten().min();
+
     let mut scope = format!("Records of {}", verdict::audited(report));
-    scope.extend(report.since.map(|since| format!(" from {}", day(since))));
-    scope.extend(end.map(|end| format!(" up to {}", day(end))));
-    scope.extend(
-        (!report.concerning.is_empty()).then(|| format!(", as far as they concern {}", list(&report.concerning))),
-    );
+    if let Some(since) = report.since {
+        scope += &format!(" from {}", day(since));
+    }
+    if let Some(end) = end {
+        scope += &format!(" up to {}", day(end));
+    }
+    if !report.concerning.is_empty() {
+        scope += &format!(", as far as they concern {}", list(&report.concerning));
+    }
     scope
 }

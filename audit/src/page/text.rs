@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 
 use cresset_protocol::object::marking::Tlp;
 
-pub(super) fn number(number: impl Borrow<u64>) -> String {
+pub(super) fn format_number(number: impl Borrow<u64>) -> String {
     crate::words::thousands(*number.borrow())
 }
 
@@ -19,7 +19,7 @@ pub(super) fn day(seconds: u64) -> String {
 }
 
 /// Formats a time like `3 Mar 2026, 14:05`.
-pub(super) fn minute(seconds: impl Borrow<u64>) -> String {
+pub(super) fn format_date_time(seconds: impl Borrow<u64>) -> String {
     formatted(*seconds.borrow(), "%-d %b %Y, %H:%M")
 }
 

@@ -50,7 +50,7 @@ pub(super) fn render(report: &Report, activity: &SharingActivity<'_>) -> String 
     events.sort_by_key(|(time, _)| *time);
     let earlier = events.len().saturating_sub(EVENTS_MAX);
     let omitted = (earlier > 0).then(|| count(earlier as u64, "earlier event"));
-    let events = events.into_iter().skip(earlier).map(|(time, event)| (text::minute(time), event)).collect();
+    let events = events.into_iter().skip(earlier).map(|(time, event)| (text::format_date_time(time), event)).collect();
     TimelineSection { chart: chart(activity), omitted, events }.to_string()
 }
 
@@ -60,60 +60,87 @@ fn chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
     let (step, unit, format) = INTERVALS.into_iter().find(|(step, ..)| last / step - first / step < BARS_MAX)?;
     let start = first / step;
     let bars = (last / step - first / step + 1).max(BARS_MIN);
+
     let mut counts: BTreeMap<(u64, Tlp), u64> = BTreeMap::new();
     for (time, tlp) in &activity.releases {
         *counts.entry((time / step - start, *tlp)).or_default() += 1;
     }
+
     let of_bar = |bar: u64| counts.range((bar, Tlp::Clear)..=(bar, Tlp::Red));
     let highest = (0..bars).map(|bar| of_bar(bar).map(|(_, count)| count).sum::<u64>()).max()?;
     let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
     let segments = |bar: u64| of_bar(bar).map(|((_, tlp), count)| (*tlp, percent(*count))).collect::<Vec<_>>();
+
     let tick = |bar: u64| text::formatted(start.saturating_add(bar).saturating_mul(step), format);
     let ticks = [0, bars / 2, bars - 1].map(tick);
     let labels = counts.keys().map(|(_, tlp)| *tlp).collect();
     Some(BarChart { unit, highest, labels, bars: (0..bars).map(segments).collect(), ticks })
 }
 
+/// Returns the time and description of each notable event in the audited period, in no particular order.
 fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
     let history = activity.history;
-    let country = |code: Option<&str>, name: &str| code.and_then(cresset_cli::country::name).unwrap_or(name).to_owned();
     let mut events = vec![(history.chain.founding().body().issued.0, "The consortium is founded.".to_owned())];
-    let mut alike: BTreeMap<(u64, String), BTreeSet<String>> = BTreeMap::new();
-    let periods = terms(&history.chain);
-    let new_roots = periods.iter().filter(|term| term.standing.kind == MemberKind::Root).skip(1);
-    events.extend(new_roots.map(|term| (term.since, "The consortium's root key is replaced.".to_owned())));
-    for term in periods.iter().filter(|term| term.standing.kind == MemberKind::Hub) {
-        let what = match term.standing.roles.as_str() {
-            "" => format!("Listed as {}", term.standing.status),
-            roles => format!("Listed as {} (roles: {roles})", term.standing.status),
-        };
-        let hub = country(term.standing.country.as_deref(), &term.standing.name);
-        alike.entry((term.since, what)).or_default().insert(hub);
+    events.extend(collect_roster_and_policy_changes(report, activity));
+
+    for suspension in report.rosters.iter().flat_map(|rosters| &rosters.suspensions) {
+        let length = duration(suspension.until.saturating_sub(suspension.from));
+        let sentence = format!("An officer suspends {} for {}: {}", suspension.hub, length, suspension.reason);
+        events.push((suspension.from, sentence));
     }
-    for log in report.logs.iter().filter(|log| log.in_scope) {
-        for policy in log.policies.iter().skip(1) {
-            let what = "New sharing rules in force".to_owned();
-            alike.entry((policy.time, what)).or_default().insert(country(log.country.as_deref(), &log.origin));
-        }
+
+    if let Some((time, _)) = activity.releases.first() {
+        events.push((*time, "The first release covered by this audit.".to_owned()));
     }
-    events.extend(alike.into_iter().map(|((time, what), hubs)| (time, format!("{what}: {}.", list(hubs)))));
-    let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
-    events.extend(suspensions.map(|by| {
-        (
-            by.from,
-            format!("An officer suspends {} for {}: {}", by.hub, duration(by.until.saturating_sub(by.from)), by.reason),
-        )
-    }));
-    events.extend(
-        activity.releases.first().map(|(time, _)| (*time, "The first release covered by this audit.".to_owned())),
-    );
     for withdrawal in &activity.withdrawals {
-        let owner = history.names.long(&withdrawal.owner);
+        let owner = history.names.long_name(&withdrawal.owner);
         let reason = ground(withdrawal.class).to_lowercase();
         events.push((withdrawal.time, format!("{owner} withdraws an item ({reason}).")));
     }
     events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
+
+    // The end of the records is shown even if it lies outside the period.
     let end = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
-    events.extend(end.map(|end| (end, "The available records end.".to_owned())));
+    if let Some(end) = end {
+        events.push((end, "The available records end.".to_owned()));
+    }
     events
+}
+
+/// Returns the time and description of each change to the root key, to a hub's status and to a hub's policy.
+fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
+    let periods = terms(&activity.history.chain);
+
+    // The first root key is the founding one, so it replaces nothing.
+    let mut events = Vec::new();
+    for term in periods.iter().filter(|term| term.standing.kind == MemberKind::Root).skip(1) {
+        events.push((term.since, "The consortium's root key is replaced.".to_owned()));
+    }
+
+    // Hubs with the same change at the same time share one event.
+    let mut hubs_by_change: BTreeMap<(u64, String), BTreeSet<String>> = BTreeMap::new();
+    for term in periods.iter().filter(|term| term.standing.kind == MemberKind::Hub) {
+        let change = match term.standing.roles.as_str() {
+            "" => format!("Listed as {}", term.standing.status),
+            roles => format!("Listed as {} (roles: {roles})", term.standing.status),
+        };
+        let hub = country_name_or(term.standing.country.as_deref(), &term.standing.name);
+        hubs_by_change.entry((term.since, change)).or_default().insert(hub);
+    }
+    for log in report.logs.iter().filter(|log| log.in_scope) {
+        for policy in log.policies.iter().skip(1) {
+            let change = "New sharing rules in force".to_owned();
+            let hub = country_name_or(log.country.as_deref(), &log.origin);
+            hubs_by_change.entry((policy.time, change)).or_default().insert(hub);
+        }
+    }
+
+    for ((time, change), hubs) in hubs_by_change {
+        events.push((time, format!("{change}: {}.", list(hubs))));
+    }
+    events
+}
+
+fn country_name_or(code: Option<&str>, fallback: &str) -> String {
+    code.and_then(cresset_cli::country::name).unwrap_or(fallback).to_owned()
 }

@@ -48,33 +48,46 @@ pub(super) const fn ground(class: WithdrawReason) -> &'static str {
     }
 }
 
+/// Renders the page's section on withdrawals.
 pub(super) fn render(activity: &SharingActivity<'_>) -> String {
     let mut withdrawals: Vec<&Withdrawal<'_>> = activity.withdrawals.iter().collect();
-    let responses = || activity.withdrawals.iter().flat_map(|withdrawal| withdrawal.holders.values());
-    let mut delays: Vec<u64> =
-        responses().filter(|response| has_stopped(response)).filter_map(|response| response.stopped_after).collect();
-    delays.sort_unstable();
-    let mut lead = format!(
-        "A sender can take an item back. Recipients confirmed in {} of {} that they stopped serving it",
-        thousands(responses().filter(|response| has_stopped(response)).count() as u64),
-        count(responses().count() as u64, "case"),
-    );
-    lead += &match (delays.get(delays.len().saturating_sub(1) / 2), delays.last()) {
-        (Some(median), Some(slowest)) if within(*median) != within(*slowest) => {
-            format!(": half of those within {}, the slowest within {}.", within(*median), within(*slowest))
-        }
-        (_, Some(slowest)) => format!(", each within {}.", within(*slowest)),
-        _ => ".".to_owned(),
-    };
-    let unknown = responses().filter(|response| response.state == CopyState::Unknown).count() as u64;
-    if unknown > 0 {
-        lead += &format!(" In {} the recipient's records are not available.", count(unknown, "case"));
-    }
     withdrawals.sort_by_key(|withdrawal| {
         (withdrawal.hubs_in(CopyState::Unanswered).next().is_none(), Reverse(withdrawal.time))
     });
+
     let rows = withdrawals.iter().take(ROWS_MAX).map(|withdrawal| row(&activity.history.names, withdrawal)).collect();
-    WithdrawalsSection { lead, rows, omitted: withdrawals.len().saturating_sub(ROWS_MAX) as u64 }.to_string()
+    let omitted = withdrawals.len().saturating_sub(ROWS_MAX) as u64;
+    WithdrawalsSection { lead: summarise_responses(activity), rows, omitted }.to_string()
+}
+
+/// Says how many recipients confirmed that they stopped serving withdrawn items, and how fast.
+fn summarise_responses(activity: &SharingActivity<'_>) -> String {
+    let responses: Vec<_> = activity.withdrawals.iter().flat_map(|withdrawal| withdrawal.holders.values()).collect();
+    let stopped: Vec<_> = responses.iter().filter(|response| has_stopped(response)).collect();
+    let mut summary = format!(
+        "A sender can take an item back. Recipients confirmed in {} of {} that they stopped serving it",
+        thousands(stopped.len() as u64),
+        count(responses.len() as u64, "case"),
+    );
+
+    let mut delays: Vec<u64> = stopped.iter().filter_map(|response| response.stopped_after).collect();
+    delays.sort_unstable();
+    let median = delays.get(delays.len().saturating_sub(1) / 2).copied().map(within);
+    let slowest = delays.last().copied().map(within);
+    summary += &match (median, slowest) {
+        // Durations are rounded, so mention the median only if it reads differently.
+        (Some(median), Some(slowest)) if median != slowest => {
+            format!(": half of those within {median}, the slowest within {slowest}.")
+        }
+        (_, Some(slowest)) => format!(", each within {slowest}."),
+        _ => ".".to_owned(),
+    };
+
+    let unknown = responses.iter().filter(|response| response.state == CopyState::Unknown).count() as u64;
+    if unknown > 0 {
+        summary += &format!(" In {} the recipient's records are not available.", count(unknown, "case"));
+    }
+    summary
 }
 
 fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
@@ -85,28 +98,42 @@ fn compliance(delays: &[Option<u64>]) -> WithdrawalTiming {
     WithdrawalTiming { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(within) }
 }
 
+/// Builds the table row of one withdrawal: how fast its recipients complied, and which of them have not.
 fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
-    let responses = || withdrawal.holders.values();
-    let stopped = responses().filter(|response| has_stopped(response)).map(|response| response.stopped_after);
-    let destroyed =
-        responses().filter(|response| response.state == CopyState::Destroyed).map(|response| response.destroyed_after);
-    let stopped = compliance(&Vec::from_iter(stopped));
-    let destroyed = compliance(&Vec::from_iter(destroyed));
-    let must_destroy = withdrawal.class != WithdrawReason::Error;
-    let mut open = Vec::new();
-    for (state, class, words) in
+    let mut stop_delays = Vec::new();
+    let mut destroy_delays = Vec::new();
+    for response in withdrawal.holders.values() {
+        if has_stopped(response) {
+            stop_delays.push(response.stopped_after);
+        }
+        if response.state == CopyState::Destroyed {
+            destroy_delays.push(response.destroyed_after);
+        }
+    }
+    let stopped = compliance(&stop_delays);
+    let destroyed = compliance(&destroy_delays);
+
+    // Each note is a CSS class and a text.
+    let mut notes = Vec::new();
+    for (state, class, label) in
         [(CopyState::Unanswered, "alert", "No response"), (CopyState::Unknown, "", "No evidence")]
     {
-        let hubs = list(withdrawal.hubs_in(state).map(|hub| names.short(hub)));
-        open.extend((!hubs.is_empty()).then(|| (class, format!("{words}: {hubs}"))));
+        let hubs = list(withdrawal.hubs_in(state).map(|hub| names.short_name(hub)));
+        if !hubs.is_empty() {
+            notes.push((class, format!("{label}: {hubs}")));
+        }
     }
     for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == CopyState::Kept) {
-        open.push(("", format!("{} keeps it: {}", names.short(hub), response.kept_on.unwrap_or_default())));
+        notes.push(("", format!("{} keeps it: {}", names.short_name(hub), response.kept_on.unwrap_or_default())));
     }
-    let waiting = list(withdrawal.hubs_in(CopyState::StoppedServing).map(|hub| names.short(hub)));
+
+    // An item that was withdrawn as an error need not be destroyed.
+    let must_destroy = withdrawal.class != WithdrawReason::Error;
+    let waiting = list(withdrawal.hubs_in(CopyState::StoppedServing).map(|hub| names.short_name(hub)));
     if !waiting.is_empty() && must_destroy {
-        open.push(("", format!("Not yet destroyed: {waiting}")));
+        notes.push(("", format!("Not yet destroyed: {waiting}")));
     }
-    let owner = names.long(&withdrawal.owner);
-    WithdrawalRow { withdrawal, owner, ground: ground(withdrawal.class), must_destroy, stopped, destroyed, open }
+
+    let owner = names.long_name(&withdrawal.owner);
+    WithdrawalRow { withdrawal, owner, ground: ground(withdrawal.class), must_destroy, stopped, destroyed, open: notes }
 }

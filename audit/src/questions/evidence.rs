@@ -41,21 +41,27 @@ struct CoveredLog {
 impl QueryEvidence {
     /// Summarises the report. Pass `history` for queries about objects, which depend on private records.
     pub(super) fn of(report: &Report, history: Option<&AuditHistory>) -> Self {
-        let is_opened = |id: &str| history.is_none_or(|history| history.logs.keys().any(|log| log.to_string() == id));
-        let shown = report.logs.iter().filter(|log| is_opened(&log.log));
-        let mut logs: Vec<CoveredLog> =
-            shown.filter_map(|log| Some(CoveredLog { log: log.origin.clone(), until: when(log.newest?) })).collect();
+        let mut logs = Vec::new();
+        for log in &report.logs {
+            // An answer about objects rests only on logs whose private records are available.
+            let is_used = history.is_none_or(|history| history.logs.keys().any(|id| id.to_string() == log.log));
+            if is_used && let Some(newest) = log.newest {
+                logs.push(CoveredLog { log: log.origin.clone(), until: when(newest) });
+            }
+        }
         logs.sort_by(|a, b| a.log.cmp(&b.log));
+
         // Put the findings that caused the verdict first, so that truncation never hides the cause.
         let mut findings: Vec<_> = report.findings.iter().collect();
         findings.sort_by_key(|finding| finding.verdict != report.verdict);
+
         Self {
             verdict: report.verdict,
             meaning: report.verdict().words(),
             scope: report.narrowed_to(),
             logs,
             confirmation: report.confirmation.clone(),
-            titles: history.map(|_| report.titles.notes()).unwrap_or_default(),
+            titles: if history.is_some() { report.titles.reliability_notes() } else { Vec::new() },
             has_titles: !report.titles.is_empty(),
             without_private_records: history.map(AuditHistory::without_records).unwrap_or_default(),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
@@ -65,19 +71,27 @@ impl QueryEvidence {
         }
     }
 
+    /// Renders the verdict, and indented below it the findings, what the records cover, and what they cannot show.
     pub(super) fn to_text(&self) -> String {
         let mut lines = self.findings.clone();
         if self.findings_omitted > 0 {
             lines.push(format!("{} more findings: `cresset-audit replay` lists them.", self.findings_omitted));
         }
-        lines
-            .extend(self.confirmation.iter().filter(|it| it.remedy.is_some()).flat_map(ConfirmationSummary::sentences));
+        if let Some(confirmation) = &self.confirmation
+            && confirmation.remedy.is_some()
+        {
+            lines.extend(confirmation.to_sentences());
+        }
+
+        // The logs end at different times. All of them reach the earliest.
         let kind = if self.is_about_objects { "Private" } else { "Public" };
         if let Some(until) = self.logs.iter().map(|covered| &covered.until).min() {
             let logs = list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
             lines.push(format!("{kind} records of {logs}, up to {until} at least."));
         }
-        lines.extend(self.scope.iter().map(|scope| format!("The audit was limited to {scope}.")));
+        if let Some(scope) = &self.scope {
+            lines.push(format!("The audit was limited to {scope}."));
+        }
         if !self.without_private_records.is_empty() {
             let hubs = list(&self.without_private_records);
             lines.push(format!("No bundle from {hubs}: what they released, received or destroyed is unknown."));
@@ -86,6 +100,7 @@ impl QueryEvidence {
             lines.push("Labels, named recipients, times and destruction are each hub's own signed claims.".to_owned());
         }
         lines.extend(self.titles.iter().cloned());
+
         lines.insert(0, format!("Evidence: {}, {}", self.verdict, self.meaning));
         lines.join("\n  ") + "\n"
     }

@@ -6,8 +6,8 @@ use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid};
 use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::ReceiptOutcome;
 
-use super::table::{AuditQueryError, QueryTable, listed, time};
-use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
+use super::table::{AuditQueryError, QueryTable, Row, listed, time};
+use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, ReleaseReasons};
 use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
 use crate::names::HubNameTable;
 use crate::report::Report;
@@ -59,38 +59,93 @@ struct ConsortiumJourney<'h> {
     states: BTreeMap<&'h str, CopyState>,
 }
 
+/// Lists every logged step of `object`, in this consortium and its partners, in order of time.
 pub(super) fn table<'h>(
     history: &AuditHistory,
     object: &ObjectUuid,
     report: &Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let abroad = history.partners.iter().map(|it| (it, Some(history.transfers.name(&it.transfers.consortium))));
-    let all = std::iter::once((history, None)).chain(abroad);
-    let mut sides: Vec<ConsortiumJourney<'_>> =
-        all.map(|(history, partner)| ConsortiumJourney::of(history, partner, object)).collect();
-    sides.retain(|side| !side.releases.is_empty() || !side.steps.is_empty());
-    if sides.is_empty() {
-        let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
-        let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
-        let uuid = object.hyphenated();
-        let verdict = report.verdict();
-        return Err(AuditQueryError::UnknownObject(format!(
-            "no release of {uuid} is shown in the records of {records} ({verdict})"
-        )));
+    let mut journeys = vec![ConsortiumJourney::of(history, None, object)];
+    for partner in &history.partners {
+        let name = history.transfers.name(&partner.transfers.consortium);
+        journeys.push(ConsortiumJourney::of(partner, Some(name), object));
     }
+    journeys.retain(|journey| !journey.releases.is_empty() || !journey.steps.is_empty());
+    if journeys.is_empty() {
+        return Err(unknown_object_error(history, object, report));
+    }
+
     // List the sending consortium first, even if both sides' steps have the same time.
-    sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == RowKind::Transferred));
-    let releases: Vec<_> = sides.iter().flat_map(|side| side.releases.iter().copied()).collect();
+    journeys.sort_by_key(|journey| !journey.steps.iter().any(|step| step.kind == RowKind::Transferred));
+
+    let releases: Vec<_> = journeys.iter().flat_map(|journey| journey.releases.iter().copied()).collect();
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
     let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
-    let mut steps: Vec<_> = sides.iter().flat_map(|side| side.steps.iter().map(move |step| (side, step))).collect();
+
+    let mut steps = Vec::new();
+    for journey in &journeys {
+        steps.extend(journey.steps.iter().map(|step| (journey, step)));
+    }
     steps.sort_by_key(|(_, step)| (step.time, step.version));
-    let row = |(side, step): (&ConsortiumJourney<'_>, &JourneyRow)| {
-        let names = &side.history.names;
-        let hub = names.short(&step.hub);
+    let rows = listed(steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect());
+
+    let mut paragraphs = vec![description(object, &releases, format, title)];
+    paragraphs.extend(journeys.iter().map(ConsortiumJourney::summary));
+    Ok(QueryTable { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
+}
+
+fn unknown_object_error(history: &AuditHistory, object: &ObjectUuid, report: &Report) -> AuditQueryError {
+    let hubs: BTreeSet<&str> = history.audited_hubs().iter().map(|hub| history.names.short_name(hub)).collect();
+    let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
+    let uuid = object.hyphenated();
+    let verdict = report.verdict();
+    AuditQueryError::UnknownObject(format!("no release of {uuid} is shown in the records of {records} ({verdict})"))
+}
+
+impl<'h> ConsortiumJourney<'h> {
+    /// Collects the steps that one consortium logged for `object`, and the last known state of each hub's copy.
+    fn of(history: &'h AuditHistory, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
+        let names = &history.names;
+        let mut releases = history.all_releases();
+        releases.retain(|(_, release)| release.object == *object);
+
+        let mut steps = crossings(&history.transfers, object);
+        let mut states: BTreeMap<&str, CopyState> = BTreeMap::new();
+        for (log, release) in &releases {
+            let copies = history.holdings(log, release);
+            steps.extend(decision(names, log, release, &copies));
+            steps.extend(log.events_of(release).map(|event| JourneyRow::of(names, event, release)));
+
+            // A hub may have copies of several versions. The order of `CopyState` decides which one is reported.
+            for copy in copies {
+                let state = states.entry(names.short_name(&copy.hub)).or_insert(copy.state);
+                *state = copy.state.max(*state);
+            }
+        }
+        steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short_name(&step.hub), step.leaf));
+
+        // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
+        let mut seen = BTreeSet::new();
+        steps.retain(|step| {
+            let is_part_of_decision = step.kind <= RowKind::Withheld;
+            is_part_of_decision || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+        });
+
+        Self { history, partner, releases, steps, states }
+    }
+
+    /// Returns the cells for one step, in the order of [`COLUMNS`].
+    fn build_row(&self, step: &JourneyRow, format: Option<&str>, title: Option<&str>) -> Row {
+        let names = &self.history.names;
+        let hub = names.short_name(&step.hub);
+        let qualified_hub = match self.partner {
+            Some(partner) => format!("{partner}/{hub}"),
+            None => hub.to_owned(),
+        };
+
         vec![
             time(step.time),
-            side.partner.map_or_else(|| hub.to_owned(), |partner| format!("{partner}/{hub}")).into(),
+            qualified_hub.into(),
             step.version.into(),
             step.kind.name().into(),
             step.detail.as_str().into(),
@@ -99,36 +154,6 @@ pub(super) fn table<'h>(
             format.into(),
             title.into(),
         ]
-    };
-    let mut paragraphs = vec![description(object, &releases, format, title)];
-    paragraphs.extend(sides.iter().map(ConsortiumJourney::summary));
-    let rows = listed(steps.into_iter().map(row).collect());
-    Ok(QueryTable { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
-}
-
-impl<'h> ConsortiumJourney<'h> {
-    fn of(history: &'h AuditHistory, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
-        let names = &history.names;
-        let mut releases = history.all_releases();
-        releases.retain(|(_, release)| release.object == *object);
-        let mut steps = crossings(&history.transfers, object);
-        let mut states: BTreeMap<&str, CopyState> = BTreeMap::new();
-        for (log, release) in &releases {
-            let holdings = history.holdings(log, release);
-            steps.extend(decision(names, log, release, &holdings));
-            steps.extend(log.events_of(release).map(|event| JourneyRow::of(names, event, release)));
-            for holding in holdings {
-                let state = states.entry(names.short(&holding.hub)).or_insert(holding.state);
-                *state = holding.state.max(*state);
-            }
-        }
-        steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short(&step.hub), step.leaf));
-        // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
-        let mut seen = BTreeSet::new();
-        steps.retain(|step| {
-            step.kind <= RowKind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
-        });
-        Self { history, partner, releases, steps, states }
     }
 
     fn summary(&self) -> String {
@@ -136,15 +161,17 @@ impl<'h> ConsortiumJourney<'h> {
         // Use the latest step for each hub and partner, because an object can be exported several times.
         let latest = |kind: RowKind, verb: &str| {
             let of_kind = self.steps.iter().filter(|step| step.kind == kind);
-            let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short(&step.hub), step.abroad), step)));
+            let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short_name(&step.hub), step.abroad), step)));
             Vec::from_iter(last.into_iter().map(|((hub, _), step)| format!("{hub} {verb} {}.", step.detail)))
         };
+
         let mut lines = latest(RowKind::Imported, "imported it");
         if !self.releases.is_empty() {
             lines.push(summary(names, &self.releases, &self.steps, &self.states));
         }
         lines.extend(latest(RowKind::Transferred, "transferred it"));
         lines.extend(latest(RowKind::WithdrawalTransferred, "transferred its withdrawal"));
+
         let place = self.partner.map(|partner| format!("In `{partner}`: ")).unwrap_or_default();
         format!("{place}{}", lines.join("\n"))
     }
@@ -155,35 +182,41 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
     let mut steps = Vec::new();
     for (_, LogTransfers { hub, records, .. }) in ledger.audited() {
         for export in records.exports.iter().filter(|export| export.object == *object) {
-            let to = format!("to `{}` in file {}", ledger.name(&export.receiver.consortium), export.file);
+            let destination = format!("to `{}` in file {}", ledger.name(&export.receiver.consortium), export.file);
             let (kind, detail) = match export.item {
-                ExportedItem::View { .. } => (RowKind::Transferred, to),
+                ExportedItem::View { .. } => (RowKind::Transferred, destination),
                 ExportedItem::Withdrawal(class) => {
-                    (RowKind::WithdrawalTransferred, format!("{to}, as {}", class_name(class)))
+                    (RowKind::WithdrawalTransferred, format!("{destination}, as {}", class_name(class)))
                 }
             };
+
             let abroad = Some(export.receiver.consortium);
             let version = export.version.0;
             steps.push(JourneyRow { time: export.time, kind, hub: *hub, leaf: export.leaf, version, detail, abroad });
         }
-        for ((_, version, _), import) in records.imports.iter().filter(|((uuid, ..), _)| uuid == object) {
+
+        for ((uuid, version, _), import) in &records.imports {
+            if uuid != object {
+                continue;
+            }
+
             let origin = ledger.origin_of(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
             let mut detail = format!("from {origin}`{}`; origin {}", ledger.name(&import.partner), import.proof.name());
+
+            // The file is known only if the import was matched with the sender's records.
             if let Some((sender, file)) = import.file {
                 let sender = ledger.hub_abroad(&import.partner, &sender).unwrap_or("the sender");
                 detail += &format!("; in file {file} of {sender}");
             }
-            let time = import.time;
-            let leaf = import.leaf;
-            let abroad = Some(import.partner);
+
             steps.push(JourneyRow {
-                time,
+                time: import.time,
                 kind: RowKind::Imported,
                 hub: *hub,
-                leaf,
+                leaf: import.leaf,
                 version: version.0,
                 detail,
-                abroad,
+                abroad: Some(import.partner),
             });
         }
     }
@@ -205,41 +238,68 @@ fn description(
     format!("Object {}: {facts}.{title}", object.hyphenated())
 }
 
+/// Says who got the object, what its owner did with it later, and what became of the recipients' copies.
 fn summary(
     names: &HubNameTable,
     releases: &[(&LogHistory, &ReleaseFacts)],
     steps: &[JourneyRow],
     states: &BTreeMap<&str, CopyState>,
 ) -> String {
-    let owners = list(releases.iter().map(|(log, _)| names.short(&log.hub)).collect::<BTreeSet<_>>());
+    let owners = list(releases.iter().map(|(log, _)| names.short_name(&log.hub)).collect::<BTreeSet<_>>());
     let recipients = if states.is_empty() { "nobody".to_owned() } else { list(states.keys()) };
     let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
-    let events = releases.iter().flat_map(|(log, release)| log.events_of(release));
-    let served = events.filter_map(|event| match &event.kind {
-        LeafEventKind::Served(hub) => Some(names.short(hub)),
-        _ => None,
-    });
-    let served: BTreeSet<&str> = served.collect();
-    sentences.extend((!served.is_empty()).then(|| format!("It served the content to {}.", list(&served))));
-    let versions: BTreeSet<u64> = releases.iter().map(|(_, release)| release.version.0).collect();
-    let owners_did = |kind| {
-        let by_owner =
-            |step: &&JourneyRow| step.kind == kind && releases.first().is_some_and(|(log, _)| log.hub == step.hub);
-        let done: BTreeSet<u64> = steps.iter().filter(by_owner).map(|step| step.version).collect();
-        let what = if done == versions {
-            "it".to_owned()
-        } else {
-            format!("{} of {}", done.len(), count(versions.len() as u64, "version"))
-        };
-        steps.iter().rfind(by_owner).map(|last| (what, when(last.time)))
+
+    let mut served = BTreeSet::new();
+    for (log, release) in releases {
+        for event in log.events_of(release) {
+            if let LeafEventKind::Served(hub) = &event.kind {
+                served.insert(names.short_name(hub));
+            }
+        }
+    }
+    if !served.is_empty() {
+        sentences.push(format!("It served the content to {}.", list(&served)));
+    }
+
+    if let Some((versions, time)) = describe_owner_steps(RowKind::Withdrew, releases, steps) {
+        sentences.push(format!("It withdrew {versions} at {time}."));
+    }
+    if let Some((versions, time)) = describe_owner_steps(RowKind::Destroyed, releases, steps) {
+        sentences.push(format!("It destroyed {versions} at {time}."));
+    }
+
+    let mut hubs_by_state: BTreeMap<CopyState, Vec<&str>> = BTreeMap::new();
+    for (hub, state) in states {
+        hubs_by_state.entry(*state).or_default().push(hub);
+    }
+
+    // Destroyed copies come first, and get their line even if there are none.
+    let destroyed = hubs_by_state.remove(&CopyState::Destroyed).map_or("none".to_owned(), list);
+    let mut other_states = String::new();
+    for (state, hubs) in hubs_by_state.into_iter().rev() {
+        other_states += &format!("\n  {}: {}", state.name(), list(hubs));
+    }
+    format!("{} The recipients' copies:\n  destroyed: {destroyed}{other_states}", sentences.join(" "))
+}
+
+/// Returns for which versions the owner logged a step of this kind (`it` for all), and when it last did.
+fn describe_owner_steps(
+    kind: RowKind,
+    releases: &[(&LogHistory, &ReleaseFacts)],
+    steps: &[JourneyRow],
+) -> Option<(String, String)> {
+    let (owner_log, _) = releases.first()?;
+    let owner_steps: Vec<_> = steps.iter().filter(|step| step.kind == kind && step.hub == owner_log.hub).collect();
+    let last_step = owner_steps.last()?;
+
+    let released: BTreeSet<u64> = releases.iter().map(|(_, release)| release.version.0).collect();
+    let affected: BTreeSet<u64> = owner_steps.iter().map(|step| step.version).collect();
+    let versions = if affected == released {
+        "it".to_owned()
+    } else {
+        format!("{} of {}", affected.len(), count(released.len() as u64, "version"))
     };
-    sentences.extend(owners_did(RowKind::Withdrew).map(|(what, time)| format!("It withdrew {what} at {time}.")));
-    sentences.extend(owners_did(RowKind::Destroyed).map(|(what, time)| format!("It destroyed {what} at {time}.")));
-    let mut by_state: BTreeMap<CopyState, Vec<&str>> = BTreeMap::new();
-    states.iter().for_each(|(hub, state)| by_state.entry(*state).or_default().push(hub));
-    let destroyed = by_state.remove(&CopyState::Destroyed).map_or("none".to_owned(), list);
-    let lines = by_state.into_iter().rev().map(|(state, hubs)| format!("\n  {}: {}", state.name(), list(hubs)));
-    format!("{} The recipients' copies:\n  destroyed: {destroyed}{}", sentences.join(" "), lines.collect::<String>())
+    Some((versions, when(last_step.time)))
 }
 
 /// Returns the rows derived from the RELEASE record: the decision, its approvals, and which hubs got what.
@@ -247,50 +307,82 @@ fn decision(
     names: &HubNameTable,
     log: &LogHistory,
     release: &ReleaseFacts,
-    holdings: &[RecipientCopy<'_>],
+    copies: &[RecipientCopy<'_>],
 ) -> Vec<JourneyRow> {
     let ReleaseFacts { time, leaf, version, .. } = *release;
-    let step = |kind, detail| JourneyRow { time, kind, hub: log.hub, leaf, version: version.0, detail, abroad: None };
+    let new_step =
+        |kind, detail| JourneyRow { time, kind, hub: log.hub, leaf, version: version.0, detail, abroad: None };
     let Some(reasons) = &release.reasons else { return Vec::new() };
+
     let mut steps = Vec::new();
-    let mut decided = vec![count(release.units, "unit")];
-    if let Some(history) = &release.history {
-        decided.push(format!("history of leaf {}", history.parent.index.0));
-        decided.extend(history.scope.approver.map(|approver| format!("approved by user {}", approver.user)));
-    }
     if let Some(approval) = &reasons.approval {
-        decided.push(format!("published by user {}", approval.publisher));
-        for by in &approval.approvers {
-            steps.push(JourneyRow { time: by.at.0, ..step(RowKind::Approved, format!("by user {}", by.user)) });
+        for approver in &approval.approvers {
+            let step = new_step(RowKind::Approved, format!("by user {}", approver.user));
+            steps.push(JourneyRow { time: approver.at.0, ..step });
         }
     }
-    decided.extend(reasons.overrides.map(|overrides| overrides.to_string()));
+    steps.push(new_step(RowKind::Decided, describe_decision(release, reasons)));
+
+    // Hubs with the same outcome share one row.
+    for ((kind, outcome), mut hubs) in group_hubs_by_outcome(names, reasons, copies) {
+        hubs.sort_unstable();
+        let preposition = if kind == RowKind::Gave { "to" } else { "from" };
+        steps.push(new_step(kind, format!("{preposition} {} {outcome}", list(hubs))));
+    }
+    steps
+}
+
+/// Describes the size of a release, who was involved in it, and whether the replay confirms it.
+fn describe_decision(release: &ReleaseFacts, reasons: &ReleaseReasons) -> String {
+    let mut parts = vec![count(release.units, "unit")];
+    if let Some(history) = &release.history {
+        parts.push(format!("history of leaf {}", history.parent.index.0));
+        parts.extend(history.scope.approver.map(|approver| format!("approved by user {}", approver.user)));
+    }
+    if let Some(approval) = &reasons.approval {
+        parts.push(format!("published by user {}", approval.publisher));
+    }
+    parts.extend(reasons.overrides.map(|overrides| overrides.to_string()));
+
     let result =
         if reasons.is_confirmed { "the replay confirms every decision" } else { "NOT confirmed by the replay" };
-    decided.push(result.to_owned());
-    steps.push(step(RowKind::Decided, decided.join("; ")));
+    parts.push(result.to_owned());
+    parts.join("; ")
+}
 
-    let rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(list);
-    let mut alike: BTreeMap<(RowKind, String), Vec<&str>> = BTreeMap::new();
-    for holding in holdings {
-        let named = if holding.is_named { "named" } else { "not named" };
-        let what = match (holding.units, rules(&holding.hub)) {
+/// Groups the names of a release's candidate recipients by what they got, or by the rules that withheld it all.
+fn group_hubs_by_outcome<'n>(
+    names: &'n HubNameTable,
+    reasons: &ReleaseReasons,
+    copies: &[RecipientCopy<'_>],
+) -> BTreeMap<(RowKind, String), Vec<&'n str>> {
+    let withholding_rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(list);
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+
+    for copy in copies {
+        let named = if copy.is_named { "named" } else { "not named" };
+        let amount = match (copy.units, withholding_rules(&copy.hub)) {
             (None, _) => "WITHOUT a decision".to_owned(),
             (Some(units), None) => count(units, "unit"),
             (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", count(units, "unit")),
         };
-        let detail = format!("({named}): {}, {what}", holding.tlp);
-        alike.entry((RowKind::Gave, detail)).or_default().push(names.short(&holding.hub));
+        let outcome = format!("({named}): {}, {amount}", copy.tlp);
+        groups.entry((RowKind::Gave, outcome)).or_default().push(names.short_name(&copy.hub));
     }
-    for hub in reasons.withheld.keys().filter(|hub| holdings.iter().all(|holding| holding.hub != **hub)) {
-        let why = rules(hub).map_or("(nothing was published)".to_owned(), |rules| format!("by {rules}"));
-        alike.entry((RowKind::Withheld, why)).or_default().push(names.short(hub));
+
+    // The remaining candidates got nothing.
+    for hub in reasons.withheld.keys() {
+        if copies.iter().any(|copy| copy.hub == *hub) {
+            continue;
+        }
+        let outcome = match withholding_rules(hub) {
+            Some(rules) => format!("by {rules}"),
+            None => "(nothing was published)".to_owned(),
+        };
+        groups.entry((RowKind::Withheld, outcome)).or_default().push(names.short_name(hub));
     }
-    steps.extend(alike.into_iter().map(|((kind, what), mut hubs)| {
-        hubs.sort_unstable();
-        step(kind, format!("{} {} {what}", if kind == RowKind::Gave { "to" } else { "from" }, list(hubs)))
-    }));
-    steps
+
+    groups
 }
 
 impl JourneyRow {
@@ -306,7 +398,7 @@ impl JourneyRow {
             LeafEventKind::Withdrawn(class, Some(reason)) => {
                 (RowKind::Withdrew, format!("{}: {reason}", class_name(*class)))
             }
-            LeafEventKind::Served(hub) => (RowKind::Served, format!("the content to {}", names.short(hub))),
+            LeafEventKind::Served(hub) => (RowKind::Served, format!("the content to {}", names.short_name(hub))),
             LeafEventKind::StoppedServing => (RowKind::Stopped, String::new()),
             LeafEventKind::Kept(ground) => (RowKind::Kept, ground.to_string()),
             LeafEventKind::Destroyed(cause) => (RowKind::Destroyed, cause_in_words(*cause).to_owned()),

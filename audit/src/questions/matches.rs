@@ -53,29 +53,42 @@ struct MatchCounts {
 /// Totals by day, querying hub and queried hub.
 type DailyMatchCounts<'h> = BTreeMap<(u64, &'h str, &'h str), MatchCounts>;
 
+/// Lists the private-matching messages that pass `filter`, one by one or as daily totals.
 pub(super) fn table<'h>(
     history: &'h AuditHistory,
     filter: &MatchFilter,
     report: &Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let names = &history.names;
-    let find = |typed: &[String]| names.find(typed).map_err(AuditQueryError::UnknownHub);
-    let askers = find(&filter.askers)?;
-    let holders = find(&filter.holders)?;
+    let askers = names.find(&filter.askers).map_err(AuditQueryError::UnknownHub)?;
+    let holders = names.find(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
+
     let mut releases = history.all_releases();
     releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
-    let is_wanted = |line: &MatchRow<'_>| {
-        admits(&holders, &line.holder) && line.asker.map_or(askers.is_empty(), |asker| admits(&askers, &asker))
-    };
-    let lines: Vec<MatchRow<'h>> =
-        releases.into_iter().flat_map(|(log, release)| lines_of(log, release)).filter(is_wanted).collect();
-    let totals = totals(names, &lines);
-    let summary = summary(history, report, &lines, &totals);
+
+    let mut messages = Vec::new();
+    for (log, release) in releases {
+        for message in lines_of(log, release) {
+            let has_wanted_asker = match &message.asker {
+                Some(asker) => admits(&askers, asker),
+                // An offer has no asker, so any filter on askers excludes it.
+                None => askers.is_empty(),
+            };
+            if has_wanted_asker && admits(&holders, &message.holder) {
+                messages.push(message);
+            }
+        }
+    }
+
+    let totals = totals(names, &messages);
+    let summary = summary(history, report, &messages, &totals);
     if filter.daily {
         let rows = listed(totals.iter().map(|(key, total)| daily_row(*key, total)).collect());
         return Ok(QueryTable { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
     }
-    let rows: RowGenerator<'h> = Box::new(move |sink| lines.iter().try_for_each(|line| sink(&row(names, line))));
+
+    let rows: RowGenerator<'h> =
+        Box::new(move |sink| messages.iter().try_for_each(|message| sink(&row(names, message))));
     Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
@@ -94,12 +107,18 @@ fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCoun
     let mut totals = DailyMatchCounts::new();
     for line in lines {
         let Some(asker) = &line.asker else { continue };
-        let key = (line.release.time / DAY_SECONDS, names.short(asker), names.short(&line.holder));
+        let key = (line.release.time / DAY_SECONDS, names.short_name(asker), names.short_name(&line.holder));
         let total = totals.entry(key).or_default();
         let size = line.message.size;
         match line.message.kind {
-            MatchKind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
-            MatchKind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
+            MatchKind::Query => {
+                total.queries += 1;
+                total.asked += size;
+            }
+            MatchKind::Answer => {
+                total.answers += 1;
+                total.answered += size;
+            }
             MatchKind::Refusal => total.refusals += 1,
             MatchKind::Offer => {}
         }
@@ -107,41 +126,51 @@ fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCoun
     totals
 }
 
-fn summary(history: &AuditHistory, report: &Report, lines: &[MatchRow<'_>], totals: &DailyMatchCounts<'_>) -> String {
-    let senders: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
+/// Says how many messages of each kind were sent, and on which day one hub answered the most for another.
+fn summary(history: &AuditHistory, report: &Report, rows: &[MatchRow<'_>], totals: &DailyMatchCounts<'_>) -> String {
+    let senders: BTreeSet<&str> = history.audited_hubs().iter().map(|hub| history.names.short_name(hub)).collect();
     if senders.is_empty() {
         return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
-    let sent = |kind: MatchKind| {
-        let of_kind = lines.iter().filter(|line| line.message.kind == kind);
-        of_kind.map(|line| line.release.object).collect::<BTreeSet<_>>().len() as u64
-    };
-    let queries = sent(MatchKind::Query);
+
+    let offers = count_messages(rows, MatchKind::Offer);
+    let queries = count_messages(rows, MatchKind::Query);
+    let answers = count_messages(rows, MatchKind::Answer);
+    let refusals = count_messages(rows, MatchKind::Refusal);
     let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let mut text = format!(
         "{} sent {}, {} {}, {} and {}{scope}.",
         list(senders),
-        count(sent(MatchKind::Offer), "offer"),
+        count(offers, "offer"),
         thousands(queries),
         if queries == 1 { "query" } else { "queries" },
-        count(sent(MatchKind::Answer), "answer"),
-        count(sent(MatchKind::Refusal), "refusal"),
+        count(answers, "answer"),
+        count(refusals, "refusal"),
     );
+
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
         let elements = thousands(total.answered);
         let day = date(*day);
         text += &format!(" The most in one day: {holder} answered {elements} elements for {asker} on {day}.");
     }
+
     text + "\nSizes include padding. The records hold neither the values nor whether any matched."
+}
+
+/// Counts distinct messages. One that went to several hubs has several rows.
+fn count_messages(rows: &[MatchRow<'_>], kind: MatchKind) -> u64 {
+    let objects: BTreeSet<_> =
+        rows.iter().filter(|row| row.message.kind == kind).map(|row| row.release.object).collect();
+    objects.len() as u64
 }
 
 fn row(names: &HubNameTable, line: &MatchRow<'_>) -> Row {
     vec![
         time(line.release.time),
         line.message.kind.name().into(),
-        line.asker.map(|asker| names.short(&asker)).into(),
-        names.short(&line.holder).into(),
+        line.asker.map(|asker| names.short_name(&asker)).into(),
+        names.short_name(&line.holder).into(),
         Some(line.message.size).filter(|size| *size > 0).into(),
         line.asker.map(|asker| names.domain(&asker)).into(),
         names.domain(&line.holder).into(),

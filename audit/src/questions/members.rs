@@ -11,10 +11,13 @@ use crate::words::{count, plain, when};
 
 const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until", "roster", "note"];
 
+/// Lists each status that a member had during `period`, followed by the suspensions of hubs.
 pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period) -> QueryTable<'h> {
     let roster = history.chain.current();
     let terms = terms(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
     let mut rows: Vec<Row> = terms.map(row).collect();
+
+    // An officer suspends a hub without a new roster, so these rows have no roster version.
     let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
     for suspension in suspensions.filter(|suspension| overlaps(period, suspension.from, Some(suspension.until))) {
         let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
@@ -25,6 +28,7 @@ pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period
         let status = "suspended".into();
         rows.push(vec!["hub".into(), country.into(), name.into(), status, since, until, Value::Null, note.into()]);
     }
+
     let body = roster.body();
     let summary = format!(
         "The newest roster of \"{}\" is version {} of {}: {}, {} and {}.",

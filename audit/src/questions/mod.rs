@@ -72,14 +72,20 @@ impl AuditQuery {
     ) -> Result<AuditQueryResult<'e>, AuditQueryError> {
         let ReplayOutput { report, history } = examined;
         let verdict = report.verdict();
-        let is_sound = verdict < Verdict::Diverged;
-        let about_objects = history.as_ref().filter(|_| self.needs() != RetainedData::Rosters);
-        let evidence = QueryEvidence::of(report, about_objects);
-        let Some(history) = history.as_ref().filter(|_| is_sound || unverified) else {
+
+        // Questions about objects rest on private records, so their evidence must say whose are missing.
+        let object_history = if self.needs() == RetainedData::Rosters { None } else { history.as_ref() };
+        let evidence = QueryEvidence::of(report, object_history);
+
+        // Forked or invalid records may be forged, so they are shown only on request.
+        let may_answer = verdict < Verdict::Diverged || unverified;
+        let usable_history = if may_answer { history.as_ref() } else { None };
+        let Some(history) = usable_history else {
             let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
             let table = QueryTable::empty(format!("No answer: the verdict on these bundles is {verdict}.{remedy}"));
             return Ok(AuditQueryResult { question: self.name(), is_answered: false, table, evidence });
         };
+
         let mut table = match self {
             Self::Releases(filter) => releases::table(history, filter, report)?,
             Self::History(filter) => releases::history_table(history, filter, report)?,
@@ -90,6 +96,7 @@ impl AuditQuery {
             Self::Matches(filter) => matches::table(history, filter, report)?,
             Self::Transfers(period) => transfers::table(history, period, report),
         };
+
         let warning = match verdict {
             Verdict::Invalid | Verdict::Diverged => "NOT VERIFIED, the records may be forged. ",
             Verdict::Unanchored => "UNANCHORED, the bundles may not be the consortium's. ",

@@ -46,28 +46,28 @@ impl AuditQueryResult<'_> {
         format!("{}\n{}", self.table.summary, self.evidence.to_text())
     }
 
+    /// Writes the summary, the main columns as an aligned table, and the evidence.
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         let QueryTable { summary, columns, main_columns, rows } = &self.table;
-        let shown: Vec<usize> =
+        let positions: Vec<usize> =
             main_columns.iter().filter_map(|main| columns.iter().position(|name| name == main)).collect();
-        let cells =
-            |row: &[Value]| -> Vec<String> { shown.iter().filter_map(|at| row.get(*at)).map(for_people).collect() };
         let heading: Vec<String> = main_columns.iter().map(|name| name.replace('_', " ").to_uppercase()).collect();
+
+        // Rows are generated twice instead of being held in memory. The first pass measures the columns.
         let mut widths: Vec<usize> = heading.iter().map(String::len).collect();
         let mut has_rows = false;
         rows(&mut |row| {
             has_rows = true;
-            widths.iter_mut().zip(cells(row)).for_each(|(width, cell)| *width = cell.chars().count().max(*width));
+            for (width, cell) in widths.iter_mut().zip(select_cells(row, &positions)) {
+                *width = cell.chars().count().max(*width);
+            }
             Ok(())
         })?;
-        let line = |cells: Vec<String>| {
-            let padded: String = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
-            padded.trim_end().to_owned()
-        };
+
         writeln!(out, "{summary}")?;
         if has_rows {
-            writeln!(out, "\n{}", line(heading))?;
-            rows(&mut |row| writeln!(out, "{}", line(cells(row))))?;
+            writeln!(out, "\n{}", align_cells(&heading, &widths))?;
+            rows(&mut |row| writeln!(out, "{}", align_cells(&select_cells(row, &positions), &widths)))?;
         }
         write!(out, "\n{}", self.evidence.to_text())
     }
@@ -77,10 +77,15 @@ impl AuditQueryResult<'_> {
         if !self.is_answered {
             return Ok(());
         }
+
         // Add the title columns only if a bundle has titles, because existing scripts find the verdict column by position.
         let all = self.table.columns;
-        let columns =
-            all.strip_suffix(&["format", "unverified_title"]).filter(|_| !self.evidence.has_titles).unwrap_or(all);
+        let columns = if self.evidence.has_titles {
+            all
+        } else {
+            all.strip_suffix(&["format", "unverified_title"]).unwrap_or(all)
+        };
+
         write!(out, "{},verdict\r\n", columns.join(","))?;
         (self.table.rows)(&mut |row| {
             let fields: Vec<String> = row.iter().take(columns.len()).map(csv_field).collect();
@@ -95,6 +100,7 @@ impl AuditQueryResult<'_> {
         if !self.is_answered {
             return writeln!(out, "  \"rows\": null\n}}");
         }
+
         write!(out, "  \"rows\": [")?;
         let mut separator = "";
         (self.table.rows)(&mut |row| {
@@ -104,6 +110,15 @@ impl AuditQueryResult<'_> {
         })?;
         writeln!(out, "\n  ]\n}}")
     }
+}
+
+fn select_cells(row: &[Value], positions: &[usize]) -> Vec<String> {
+    positions.iter().filter_map(|position| row.get(*position)).map(for_people).collect()
+}
+
+fn align_cells(cells: &[String], widths: &[usize]) -> String {
+    let padded: String = cells.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
+    padded.trim_end().to_owned()
 }
 
 fn for_people(value: &Value) -> String {

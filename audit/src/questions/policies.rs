@@ -7,7 +7,7 @@ use cresset_protocol::log::bundle_signature::Period;
 
 use super::table::{AuditQueryError, QueryTable, Row, listed, overlaps, time};
 use crate::history::AuditHistory;
-use crate::policy::PolicyInForce;
+use crate::policy::{BundleInForce, PolicyInForce};
 use crate::report::Report;
 use crate::words::{count, plain};
 
@@ -43,72 +43,84 @@ fn in_force<'r>(
     Ok(all)
 }
 
+/// Lists the policies that `hubs` had in force during `period`.
 pub(super) fn table<'h>(
     history: &AuditHistory,
     report: &Report,
     period: &Period,
     hubs: &[String],
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let terms = in_force(history, report, period, hubs)?;
-    let row = |HubPolicyPeriod { hub, policy, until }: &HubPolicyPeriod<'_>| -> Row {
-        let unknown = |digest: &str| format!("{} (text not available)", digest.get(..DIGITS_SHOWN).unwrap_or(digest));
-        let names = policy.bundles.iter().map(|bundle| bundle.name.clone().unwrap_or_else(|| unknown(&bundle.digest)));
-        let digests: Vec<&str> = policy.bundles.iter().map(|bundle| bundle.digest.as_str()).collect();
-        vec![
-            history.names.short(hub).into(),
-            time(policy.time),
-            time(*until),
-            Vec::from_iter(names).join(", ").into(),
-            history.names.domain(hub).into(),
-            digests.join(" ").into(),
-            policy.engine.as_str().into(),
-            policy.from.into(),
-        ]
-    };
-    let hubs: BTreeSet<HubId> = terms.iter().map(|term| term.hub).collect();
+    let policy_periods = in_force(history, report, period, hubs)?;
+
+    let hubs: BTreeSet<HubId> = policy_periods.iter().map(|entry| entry.hub).collect();
     let bundles: BTreeSet<&str> =
-        terms.iter().flat_map(|term| &term.policy.bundles).map(|bundle| bundle.digest.as_str()).collect();
+        policy_periods.iter().flat_map(|entry| &entry.policy.bundles).map(|bundle| bundle.digest.as_str()).collect();
     let summary = format!(
         "{} had {} in force. `--rules` shows what they say.{}",
         count(hubs.len() as u64, "hub"),
         count(bundles.len() as u64, "policy bundle"),
         omitted(report)
     );
-    let rows = listed(terms.iter().map(row).collect());
+
+    let rows = listed(policy_periods.iter().map(|entry| build_policy_row(history, entry)).collect());
     Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
+/// Returns the cells for one policy of one hub, in the order of [`COLUMNS`].
+fn build_policy_row(history: &AuditHistory, entry: &HubPolicyPeriod<'_>) -> Row {
+    let HubPolicyPeriod { hub, policy, until } = entry;
+    let names: Vec<String> = policy.bundles.iter().map(format_bundle_name).collect();
+    let digests: Vec<&str> = policy.bundles.iter().map(|bundle| bundle.digest.as_str()).collect();
+
+    vec![
+        history.names.short_name(hub).into(),
+        time(policy.time),
+        time(*until),
+        names.join(", ").into(),
+        history.names.domain(hub).into(),
+        digests.join(" ").into(),
+        policy.engine.as_str().into(),
+        policy.from.into(),
+    ]
+}
+
+fn format_bundle_name(bundle: &BundleInForce) -> String {
+    match &bundle.name {
+        Some(name) => name.clone(),
+        None => format!("{} (text not available)", bundle.digest.get(..DIGITS_SHOWN).unwrap_or(&bundle.digest)),
+    }
+}
+
+/// Lists the rules of every policy bundle that `hubs` had in force during `period`.
 pub(super) fn rules<'h>(
     history: &AuditHistory,
     report: &Report,
     period: &Period,
     hubs: &[String],
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let terms = in_force(history, report, period, hubs)?;
+    let policy_periods = in_force(history, report, period, hubs)?;
+
     let mut rules: BTreeMap<_, Vec<Row>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     let mut unreadable = BTreeSet::new();
-    for bundles in terms.iter().map(|term| &term.policy.bundles) {
+    for bundles in policy_periods.iter().map(|entry| &entry.policy.bundles) {
         let digests: Vec<PolicyDigest> =
             bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
-        // A policy bundle can be loaded only together with the bundles that it builds on, such as the baseline.
-        for (at, (digest, bundle)) in
-            digests.iter().zip(bundles).enumerate().filter(|(_, (digest, _))| seen.insert(**digest))
-        {
-            let engine = digests.get(..=at).and_then(|below| history.policies.engine(below).ok());
-            let Some((engine, layer)) = engine.zip(history.policies.get(digest).map(|bundle| bundle.layer)) else {
-                unreadable.insert(*digest);
+        for (position, (digest, bundle)) in digests.iter().zip(bundles).enumerate() {
+            // Many policies share a bundle, such as the baseline. List it once.
+            if !seen.insert(*digest) {
                 continue;
-            };
-            let rows = engine.rules().filter(|rule| rule.layer == layer).map(|rule| {
-                let clause = rule.clause.as_deref().map(plain);
-                let words = plain(&rule.words);
-                let digest = bundle.digest.as_str();
-                vec![bundle.name.clone().into(), plain(&rule.id).into(), clause.into(), words.into(), digest.into()]
-            });
-            rules.insert((at, &bundle.name, *digest), rows.collect());
+            }
+
+            let stack = digests.get(..=position).unwrap_or_default();
+            if let Some(rows) = build_rule_rows(history, bundle, stack) {
+                rules.insert((position, &bundle.name, *digest), rows);
+            } else {
+                unreadable.insert(*digest);
+            }
         }
     }
+
     let bundles = count(rules.len() as u64, "policy bundle");
     let rows: Vec<Row> = rules.into_values().flatten().collect();
     let mut summary = format!("{} in {bundles}.{}", count(rows.len() as u64, "rule"), omitted(report));
@@ -117,6 +129,26 @@ pub(super) fn rules<'h>(
             &format!(" The text of {} more is only in the audit bundles of the hubs that use it.", unreadable.len());
     }
     Ok(QueryTable { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: listed(rows) })
+}
+
+/// Returns one row for each rule of `bundle`, or `None` if it cannot be loaded.
+///
+/// A bundle loads only together with those that it builds on. `stack` lists their digests, and its own last.
+fn build_rule_rows(history: &AuditHistory, bundle: &BundleInForce, stack: &[PolicyDigest]) -> Option<Vec<Row>> {
+    let engine = history.policies.engine(stack).ok()?;
+    let layer = history.policies.get(stack.last()?)?.layer;
+
+    let mut rows = Vec::new();
+    for rule in engine.rules().filter(|rule| rule.layer == layer) {
+        rows.push(vec![
+            bundle.name.clone().into(),
+            plain(&rule.id).into(),
+            rule.clause.as_deref().map(plain).into(),
+            plain(&rule.words).into(),
+            bundle.digest.as_str().into(),
+        ]);
+    }
+    Some(rows)
 }
 
 fn omitted(report: &Report) -> String {

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
-use super::table::{AuditQueryError, QueryTable, Row, admits, time};
+use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, time};
 use crate::facts::ReleaseFacts;
 use crate::history::{AuditHistory, LogHistory, RecipientCopy};
 use crate::report::Report;
@@ -80,31 +80,37 @@ struct SelectedReleases<'h> {
     releases: Vec<(&'h LogHistory, &'h ReleaseFacts)>,
 }
 
+/// Lists the releases that pass `filter`, with one row for each recipient.
 pub(super) fn table<'h>(
     history: &'h AuditHistory,
     filter: &'h ReleaseFilter,
     report: &'h Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let mut selected = SelectedReleases::new(history, filter)?;
-    let releases = &mut selected.releases;
-    let all = releases.len();
-    releases.retain(|(_, release)| !release.is_message());
-    let left_out = match (all - releases.len()) as u64 {
-        0 => String::new(),
-        left_out => {
-            format!("\nNot counted: {} of private matching. See `cresset-audit matches`.", count(left_out, "message"))
-        }
-    };
+
+    // Private-matching messages carry no threat intelligence, and have a query of their own.
+    let messages = selected.releases.iter().filter(|(_, release)| release.is_message()).count() as u64;
+    selected.releases.retain(|(_, release)| !release.is_message());
+
+    let mut summary = selected.summary(report);
+    if messages > 0 {
+        summary +=
+            &format!("\nNot counted: {} of private matching. See `cresset-audit matches`.", count(messages, "message"));
+    }
+
     let titles = &report.titles;
-    Ok(QueryTable {
-        summary: selected.summary(report) + &left_out,
-        columns: COLUMNS,
-        main_columns: if titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS },
-        rows: Box::new(move |sink| {
-            let mut wanted = selected.holdings().filter(|(.., holding)| !(filter.unnamed && holding.is_named));
-            wanted.try_for_each(|(log, release, holding)| sink(&row(history, titles, log, release, &holding)))
-        }),
-    })
+    let rows: RowGenerator<'h> = Box::new(move |sink| {
+        for (log, release, copy) in selected.holdings() {
+            if filter.unnamed && copy.is_named {
+                continue;
+            }
+            sink(&row(history, titles, log, release, &copy))?;
+        }
+        Ok(())
+    });
+
+    let main_columns = if titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS };
+    Ok(QueryTable { summary, columns: COLUMNS, main_columns, rows })
 }
 
 pub(super) fn history_table<'h>(
@@ -144,99 +150,113 @@ impl<'h> SelectedReleases<'h> {
         all.filter(|(.., holding)| admits(&self.to, &holding.hub) && admits(&self.filter.tlp, &holding.tlp))
     }
 
+    /// Says who gave how many objects to whom, with the number of deliveries for each TLP label.
     fn summary(&self, report: &Report) -> String {
-        let mut named = 0;
+        let mut named_deliveries = 0;
         let mut by_tlp = BTreeMap::<Tlp, u64>::new();
         let mut objects = BTreeSet::new();
-        for (_, release, holding) in self.holdings() {
-            if self.filter.unnamed && holding.is_named {
-                named += 1;
+        for (_, release, copy) in self.holdings() {
+            if self.filter.unnamed && copy.is_named {
+                named_deliveries += 1;
             } else {
-                *by_tlp.entry(holding.tlp).or_default() += 1;
+                *by_tlp.entry(copy.tlp).or_default() += 1;
                 objects.insert(release.object);
             }
         }
-        let names = &self.history.names;
-        let senders = self.history.senders().into_iter().filter(|hub| admits(&self.from, hub));
-        let senders: BTreeSet<&str> = senders.map(|hub| names.short(&hub)).collect();
-        if senders.is_empty() {
+
+        let sender_ids = self.history.audited_hubs().into_iter().filter(|hub| admits(&self.from, hub));
+        let sender_names: BTreeSet<&str> = sender_ids.map(|hub| self.history.names.short_name(&hub)).collect();
+        if sender_names.is_empty() {
             return "Unknown: the bundles do not contain the sender's private records.".to_owned();
         }
-        let senders = list(senders);
-        let recipients = list(self.to.iter().map(|hub| names.short(hub)));
-        let whom = match (recipients.is_empty(), self.filter.unnamed) {
-            (true, false) => "to other hubs".to_owned(),
-            (true, true) => "to a hub that was not named".to_owned(),
-            (false, false) => format!("to {recipients}"),
-            (false, true) => format!("to {recipients} without naming the recipient"),
-        };
+
+        let senders = list(sender_names);
+        let whom = self.describe_recipients();
         let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
         let labels = list(self.filter.tlp.iter().map(|tlp| tlp.label()));
-        let given = if objects.is_empty() {
+        let sentence = if objects.is_empty() {
             let what = if labels.is_empty() { "nothing".to_owned() } else { format!("no {labels}") };
             format!("{senders} gave {what} {whom}{scope}.")
         } else {
             let copies = list(by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", thousands(*copies))));
             format!("{senders} gave {} {whom}{scope}. Deliveries: {copies}.", count(objects.len() as u64, "object"))
         };
-        match (self.filter.unnamed, objects.is_empty()) {
-            (false, _) => given,
-            (true, true) => format!("No. {given} Deliveries to named hubs: {}.", thousands(named)),
-            (true, false) => format!("Yes. {given}"),
+
+        // `--unnamed` asks a yes-or-no question: did anything reach a hub that was not named?
+        if !self.filter.unnamed {
+            sentence
+        } else if objects.is_empty() {
+            format!("No. {sentence} Deliveries to named hubs: {}.", thousands(named_deliveries))
+        } else {
+            format!("Yes. {sentence}")
+        }
+    }
+
+    fn describe_recipients(&self) -> String {
+        let recipients = list(self.to.iter().map(|hub| self.history.names.short_name(hub)));
+        match (recipients.is_empty(), self.filter.unnamed) {
+            (true, false) => "to other hubs".to_owned(),
+            (true, true) => "to a hub that was not named".to_owned(),
+            (false, false) => format!("to {recipients}"),
+            (false, true) => format!("to {recipients} without naming the recipient"),
         }
     }
 }
 
+/// Returns the cells for one recipient's copy of a release, in the order of [`COLUMNS`].
 fn row(
     history: &AuditHistory,
     titles: &ObjectTitles,
     log: &LogHistory,
     release: &ReleaseFacts,
-    holding: &RecipientCopy<'_>,
+    copy: &RecipientCopy<'_>,
 ) -> Row {
     let names = &history.names;
+
     vec![
         time(release.time),
-        names.short(&log.hub).into(),
-        names.short(&holding.hub).into(),
-        holding.tlp.label().into(),
-        holding.is_named.into(),
+        names.short_name(&log.hub).into(),
+        names.short_name(&copy.hub).into(),
+        copy.tlp.label().into(),
+        copy.is_named.into(),
         release.object.hyphenated().into(),
         release.version.0.into(),
-        holding.units.into(),
-        holding.state.name().into(),
+        copy.units.into(),
+        copy.state.name().into(),
         names.domain(&log.hub).into(),
-        names.domain(&holding.hub).into(),
+        names.domain(&copy.hub).into(),
         release.units.into(),
-        holding.is_decided.into(),
-        time(holding.received),
-        time(holding.withdrawn.map(|(time, _)| time)),
-        time(holding.stopped),
-        time(holding.destroyed),
-        holding.kept_on.into(),
+        copy.is_decided.into(),
+        time(copy.received),
+        time(copy.withdrawn.map(|(time, _)| time)),
+        time(copy.stopped),
+        time(copy.destroyed),
+        copy.kept_on.into(),
         release.leaf.into(),
         release.format.as_deref().into(),
         titles.get(&log.id, &release.object).into(),
     ]
 }
 
+/// Returns the cells in the order of [`HISTORY_COLUMNS`], or `None` if the release is not history for a new member.
 fn history_row(
     history: &AuditHistory,
     log: &LogHistory,
     release: &ReleaseFacts,
-    holding: &RecipientCopy<'_>,
+    copy: &RecipientCopy<'_>,
 ) -> Option<Row> {
     let record = release.history.as_deref()?;
+
     Some(vec![
         time(release.time),
-        history.names.short(&log.hub).into(),
-        history.names.short(&holding.hub).into(),
-        holding.tlp.label().into(),
+        history.names.short_name(&log.hub).into(),
+        history.names.short_name(&copy.hub).into(),
+        copy.tlp.label().into(),
         release.object.hyphenated().into(),
         time(record.first_released.0),
         record.scope.group.map(|group| group.to_string()).into(),
         record.scope.approver.map(|approver| approver.user).into(),
-        holding.state.name().into(),
+        copy.state.name().into(),
         release.version.0.into(),
         release.leaf.into(),
         record.parent.index.0.into(),

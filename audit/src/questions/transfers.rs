@@ -7,7 +7,7 @@ use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
-use super::table::{QueryTable, Row, time};
+use super::table::{QueryTable, Row, RowGenerator, time};
 use crate::history::AuditHistory;
 use crate::membership::log_entry;
 use crate::report::{PartnerReport, Report};
@@ -43,43 +43,50 @@ enum TransferEvent<'h> {
     Arrived(&'h LogId, &'h TransferredObjectId, &'h LoggedImport),
 }
 
+/// Lists the exports and imports of the audited hubs during `period`, in order of time.
 pub(super) fn table<'h>(history: &'h AuditHistory, period: &Period, report: &Report) -> QueryTable<'h> {
-    let mut crossings: Vec<(u64, HubId, u64, TransferEvent<'h>)> = Vec::new();
+    // Each event is preceded by its sort key: time, hub and leaf.
+    let mut events: Vec<(u64, HubId, u64, TransferEvent<'h>)> = Vec::new();
     for (id, log) in history.transfers.audited() {
-        let exports = log.records.exports.iter();
-        let imports = log.records.imports.iter();
-        crossings.extend(exports.map(|export| (export.time, log.hub, export.leaf, TransferEvent::Left(export))));
-        crossings.extend(
-            imports.map(|(what, import)| (import.time, log.hub, import.leaf, TransferEvent::Arrived(id, what, import))),
-        );
+        for export in &log.records.exports {
+            events.push((export.time, log.hub, export.leaf, TransferEvent::Left(export)));
+        }
+        for (object, import) in &log.records.imports {
+            events.push((import.time, log.hub, import.leaf, TransferEvent::Arrived(id, object, import)));
+        }
     }
-    crossings.retain(|(time, ..)| period.contains(UnixSeconds(*time)));
-    crossings.sort_by_key(|(time, hub, leaf, _)| (*time, *hub, *leaf));
-    let row = move |hub: &HubId, crossing: TransferEvent<'h>| match crossing {
-        TransferEvent::Left(export) => left(history, hub, export),
-        TransferEvent::Arrived(log, what, import) => arrived(history, (hub, log), what, import),
-    };
-    QueryTable {
-        summary: summary(history, report),
-        columns: COLUMNS,
-        main_columns: MAIN_COLUMNS,
-        rows: Box::new(move |sink| crossings.iter().try_for_each(|(_, hub, _, crossing)| sink(&row(hub, *crossing)))),
-    }
+    events.retain(|(time, ..)| period.contains(UnixSeconds(*time)));
+    events.sort_by_key(|(time, hub, leaf, _)| (*time, *hub, *leaf));
+
+    let rows: RowGenerator<'h> = Box::new(move |sink| {
+        for (_, hub, _, event) in &events {
+            let row = match event {
+                TransferEvent::Left(export) => left(history, hub, export),
+                TransferEvent::Arrived(log, object, import) => arrived(history, hub, log, object, import),
+            };
+            sink(&row)?;
+        }
+        Ok(())
+    });
+
+    QueryTable { summary: summary(history, report), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows }
 }
 
 fn summary(history: &AuditHistory, report: &Report) -> String {
-    let senders = history.senders();
-    let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short(hub)).collect();
+    let senders = history.audited_hubs();
+    let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short_name(hub)).collect();
     if hubs.is_empty() {
         return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
+
     let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let what = if report.transfers.is_empty() { "no transfer" } else { "these transfers" };
     let mut lines = vec![format!("The records of {} show {what}{scope}.", list(hubs))];
-    lines.extend(report.transfers.iter().map(PartnerReport::sentences));
+    lines.extend(report.transfers.iter().map(PartnerReport::to_sentences));
+
     for partner in history.transfers.partners.values() {
         let absent = partner.served_by.iter().filter(|hub| !senders.contains(hub));
-        let absent = list(absent.map(|hub| history.names.short(hub)));
+        let absent = list(absent.map(|hub| history.names.short_name(hub)));
         if !absent.is_empty() {
             let name = &partner.name;
             lines.push(format!("Unknown: what {absent} exchanged with `{name}`. Add the bundle of each such hub."));
@@ -88,51 +95,57 @@ fn summary(history: &AuditHistory, report: &Report) -> String {
     lines.join("\n")
 }
 
+/// Returns the cells for an exported object or withdrawal, in the order of [`COLUMNS`]. Those of imports stay
+/// empty.
 fn left(history: &AuditHistory, hub: &HubId, export: &LoggedExport) -> Row {
     let names = &history.names;
     let receiver = &export.receiver.consortium;
     let (item, origin, format, class) = match &export.item {
         ExportedItem::View { origin, format, .. } => {
-            let origin = log_entry(&history.chain, origin).map(|(hub, _)| names.short(&hub.id));
+            let origin = log_entry(&history.chain, origin).map(|(hub, _)| names.short_name(&hub.id));
             ("object", origin, Some(&**format), None)
         }
         ExportedItem::Withdrawal(class) => ("withdrawal", None, None, Some(class_name(*class))),
     };
+
     vec![
         time(export.time),
         "left".into(),
-        names.short(hub).into(),
+        names.short_name(hub).into(),
         history.transfers.name(receiver).into(),
         export.file.into(),
         item.into(),
         export.object.hyphenated().into(),
         export.version.0.into(),
         origin.into(),
-        Value::Null,
+        Value::Null, // proof
         export.link.word().into(),
         format.into(),
-        Value::Null,
+        Value::Null, // tlp
         class.into(),
-        Value::Null,
+        Value::Null, // withdrawn
         names.domain(hub).into(),
         receiver.to_string().into(),
         export.leaf.into(),
     ]
 }
 
+/// Returns the cells for an object that `hub` imported, in the order of [`COLUMNS`].
 fn arrived(
     history: &AuditHistory,
-    (hub, log): (&HubId, &LogId),
+    hub: &HubId,
+    log: &LogId,
     (object, version, _): &TransferredObjectId,
     import: &LoggedImport,
 ) -> Row {
     let names = &history.names;
     let ledger = &history.transfers;
     let (withdrawn, class) = history.logs.get(log).and_then(|log| log.withdrawal_of(import.latest)).unzip();
+
     vec![
         time(import.time),
         "arrived".into(),
-        names.short(hub).into(),
+        names.short_name(hub).into(),
         ledger.name(&import.partner).into(),
         import.file.map(|(_, number)| number).into(),
         "object".into(),

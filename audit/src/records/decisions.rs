@@ -13,153 +13,198 @@ use super::{IndexedLeaf, RecordChecker};
 use crate::attachments::FetchRecord;
 use crate::facts::CheckedDecisionTable;
 use crate::matching::MatchSummary;
-use crate::release::judge;
+use crate::release::{ReleaseEvaluation, judge};
 use crate::tiles::TreeBuilder;
 use crate::views::OpenRelease;
 use crate::words::{format_name, plain};
 
 impl RecordChecker<'_, '_> {
+    /// Checks a RELEASE record, which is a hub's decision to share an object, by evaluating its policy again.
+    ///
+    /// `audit` is the record's decision table, if the bundle has it.
     pub(super) fn release(
         &mut self,
-        at: &IndexedLeaf<'_>,
+        current: &IndexedLeaf<'_>,
         opening: &Opening,
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
     ) {
-        let Some(share) = self.or_invalid(at, ReleaseShare::decode(&opening.share)) else { return };
+        let Some(share) = self.or_invalid(current, ReleaseShare::decode(&opening.share)) else { return };
         if let Some(fault) = self.out.policies.fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
-            self.invalid(at, fault);
+            self.invalid(current, fault);
         }
-        if let Some(fault) = self.roster_order.check_release(share.roster_version, at.leaf.time) {
-            self.invalid(at, fault);
-        }
-        self.roster_order.note(share.roster_version, share.roster_digest, at.index, at.leaf.time);
-        let named = self.cx.chain.as_ref().and_then(|chain| chain.by_digest(&share.roster_digest));
-        if self.cx.period.contains(at.leaf.time) && named.is_some_and(|roster| roster.body().expires <= at.leaf.time) {
-            self.out.expired_releases.entry(share.roster_digest).or_default().push(at.leaf.time.0);
-        }
-        self.out.alerts.note_release(at.index, at.leaf.time.0, &share);
+        self.check_release_roster(current, &share);
+        self.out.alerts.note_release(current.index, current.leaf.time.0, &share);
+
         let key = (self.log, share.uuid, share.version);
         let origin = self.owner.as_ref().map(|owner| owner.hub);
         let roster = self.cx.chain.as_ref();
         let policies = &self.cx.policies;
-        let judged = judge(LeafIndex(at.index), at.leaf, share, audit, origin.as_ref(), roster, policies);
-        for (verdict, what) in judged.faults {
+        let evaluation = judge(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
+        for (verdict, message) in &evaluation.faults {
+            // Without a table, the only fault is its absence, which is allowed outside the audited period.
             match audit {
-                Some(_) => self.gathered.findings.of_leaf(verdict, &self.log, at.index, plain(&what)),
-                None => self.not_shown(at.index, &what),
+                Some(_) => self.accumulator.findings.of_leaf(*verdict, &self.log, current.index, plain(message)),
+                None => self.not_shown(current.index, message),
             }
         }
-        match judged.decisions {
+
+        match evaluation.decisions {
             Some(count) => {
                 self.out.counts.releases_confirmed += 1;
                 self.out.counts.decisions += count;
             }
             None => self.out.counts.releases_not_confirmed += 1,
         }
-        if let Some((audit, bytes)) = judged.table.as_ref().zip(audit) {
-            self.note_container(audit);
-            if audit.is_history() {
-                self.check_history(at, &judged.open.share, audit, bytes, tree);
+
+        if let (Some(table), Some(bytes)) = (&evaluation.table, audit) {
+            self.note_container(table);
+            if table.is_history() {
+                self.check_history(current, &evaluation.open.share, table, bytes, tree);
             }
-            let table = CheckedDecisionTable { audit, bytes, is_confirmed: judged.decisions.is_some() };
-            self.out.facts.release(at.index, at.leaf.time.0, &judged.open.share, &table);
+            let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
+            self.out.facts.release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
         }
-        let (left_out, decided) = &judged.left_out;
-        let mut words = plain(&judged.words);
-        for hub in left_out {
-            let name = roster.and_then(|chain| chain.current().hub(hub).map(|hub| hub.domain.clone()));
-            let name = name.unwrap_or_else(|| hub.to_string());
-            words.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided)));
+
+        let mut description = self.describe_release(&evaluation);
+        if let Some(import) = audit.and_then(|table| self.kept_import(current, &evaluation.open.share, table)) {
+            description.push_str(&format!("; {import}"));
         }
-        if let Some(imported) = audit.and_then(|table| self.kept_import(at, &judged.open.share, table)) {
-            words.push_str(&format!("; {imported}"));
-        }
-        self.gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, words);
-        self.out.attachments.note_release((key.1, at.index), judged.open.share.views, judged.open.hubs());
-        self.releases.insert(at.leaf.commitment, judged.open);
-        self.current_release = Some(at.leaf.commitment);
-        self.close_if_complete(&at.leaf.commitment);
+        self.accumulator.journeys.leaf(key, &self.by, current.index, current.leaf.time, description);
+
+        self.expect_views(current, evaluation.open);
     }
 
-    pub(super) fn publish(&mut self, at: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
-        let Some(share) = self.or_invalid(at, PublishShare::from_bytes(&opening.share)) else { return };
+    /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
+    fn check_release_roster(&mut self, current: &IndexedLeaf<'_>, share: &ReleaseShare) {
+        if let Some(fault) = self.roster_order.check_release(share.roster_version, current.leaf.time) {
+            self.invalid(current, fault);
+        }
+        self.roster_order.note(share.roster_version, share.roster_digest, current.index, current.leaf.time);
+
+        let roster = self.cx.chain.as_ref().and_then(|chain| chain.by_digest(&share.roster_digest));
+        if self.cx.period.contains(current.leaf.time)
+            && roster.is_some_and(|roster| roster.body().expires <= current.leaf.time)
+        {
+            self.out.expired_releases.entry(share.roster_digest).or_default().push(current.leaf.time.0);
+        }
+    }
+
+    /// Describes a release for the object's journey, with the reason why each active hub was left out.
+    fn describe_release(&self, evaluation: &ReleaseEvaluation) -> String {
+        let (excluded_hubs, decided_at) = &evaluation.left_out;
+        let mut description = plain(&evaluation.words);
+        for hub in excluded_hubs {
+            let domain =
+                self.cx.chain.as_ref().and_then(|chain| chain.current().hub(hub).map(|hub| hub.domain.clone()));
+            let name = domain.unwrap_or_else(|| hub.to_string());
+            description.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided_at)));
+        }
+        description
+    }
+
+    /// Keeps a release open until the log has shown the PUBLISH leaf of each of its views.
+    fn expect_views(&mut self, current: &IndexedLeaf<'_>, release: OpenRelease) {
+        self.out.attachments.note_release((release.share.uuid, current.index), release.share.views, release.hubs());
+        self.releases.insert(current.leaf.commitment, release);
+        self.current_release = Some(current.leaf.commitment);
+        self.close_if_complete(&current.leaf.commitment);
+    }
+
+    /// Checks that a PUBLISH record is a view that an earlier RELEASE permits, and that it went to the permitted
+    /// hubs.
+    pub(super) fn publish(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+        let Some(share) = self.or_invalid(current, PublishShare::from_bytes(&opening.share)) else { return };
         let key = (self.log, share.uuid, share.version);
-        let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
+        let addressing = if current.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
         let marking = &share.marking;
         let format = format_name(&share.media_type);
-        let imported = self.import(at, &share).map(|words| format!("; {words}")).unwrap_or_default();
+        let imported = self.import(current, &share).map(|origin| format!("; {origin}")).unwrap_or_default();
         let message = MatchSummary::of(&share);
+
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
-        if message.is_some() && self.gathered.journeys.forget(&key) {
+        if message.is_some() && self.accumulator.journeys.forget(&key) {
             self.out.counts.matching_views += 1;
         } else {
-            let what = format!("view published {how}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
-            self.gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
+            let what =
+                format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
+            self.accumulator.journeys.leaf(key, &self.by, current.index, current.leaf.time, what);
         }
-        self.audiences.note_view(at.index);
+        self.audiences.note_view(current.index);
+
+        // Only the record's auditor-only part says which RELEASE it belongs to.
         let Some(audit) = audit else {
-            self.unopened_view(at);
+            self.unopened_view(current);
             let what = "the audit part of this PUBLISH, which names its RELEASE, is not shown";
-            return self.not_shown(at.index, what);
+            return self.not_shown(current.index, what);
         };
-        let Some(audit) = self.or_invalid(at, PublishAudit::decode(audit)) else { return };
+        let Some(audit) = self.or_invalid(current, PublishAudit::decode(audit)) else { return };
         let Some(release) = self.releases.get_mut(&audit.release) else {
             // If private records are missing, the RELEASE may be among them, so its absence does not prove a violation.
             return if self.is_all_shown() {
-                self.invalid(at, "no RELEASE before it permits this PUBLISH")
+                self.invalid(current, "no RELEASE before it permits this PUBLISH")
             } else {
-                self.not_shown(at.index, "the RELEASE of this PUBLISH is not shown")
+                self.not_shown(current.index, "the RELEASE of this PUBLISH is not shown")
             };
         };
-        self.out.facts.view(release.index.0, at.index, Some((marking.tlp, format.as_str())), message);
-        self.out.attachments.note_view((share.uuid, release.index.0), at.index, Some(share.media_type.as_str()));
-        let permitted = release.publish(&share, &audit, at.leaf.kind);
+
+        self.out.facts.view(release.index.0, current.index, Some((marking.tlp, format.as_str())), message);
+        self.out.attachments.note_view((share.uuid, release.index.0), current.index, Some(share.media_type.as_str()));
+        let permitted = release.publish(&share, &audit, current.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
-            Ok(permitted) => self.audiences.view(at.index, at.header, permitted, &mut self.gathered.findings),
-            Err(fault) => self.invalid(at, fault),
+            Ok(permitted) => {
+                self.audiences.view(current.index, current.header, permitted, &mut self.accumulator.findings)
+            }
+            Err(fault) => self.invalid(current, fault),
         }
     }
 
     /// Attributes a leaf with undisclosed content to the preceding RELEASE, if that release still expects a PUBLISH leaf.
-    pub(super) fn unopened_view(&mut self, at: &IndexedLeaf<'_>) {
-        if at.leaf.kind == LeafKind::KeyGrant {
+    pub(super) fn unopened_view(&mut self, current: &IndexedLeaf<'_>) {
+        // Key grants stand between a RELEASE and its views, and are not views themselves.
+        if current.leaf.kind == LeafKind::KeyGrant {
             return;
         }
+
         let Some(commitment) = self.current_release else { return };
-        let Some(permitted) = self.releases.get_mut(&commitment).and_then(|release| release.unopened(at.leaf.kind))
-        else {
+        let permitted = self.releases.get_mut(&commitment).and_then(|release| release.unopened(current.leaf.kind));
+        let Some(permitted) = permitted else {
+            // A hub appends a release's leaves consecutively, so this leaf ends them.
             self.current_release = None;
             return;
         };
+
         if let Some((uuid, version)) = self.releases.get(&commitment).map(OpenRelease::object)
-            && self.gathered.journeys.object_of(&self.log, at.index).is_none()
+            && self.accumulator.journeys.object_of(&self.log, current.index).is_none()
         {
             let what = "view published, but the bundle does not reveal its record".to_owned();
-            self.gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
+            self.accumulator.journeys.leaf((self.log, uuid, version), &self.by, current.index, current.leaf.time, what);
         }
         if let Some(release) = self.releases.get(&commitment) {
-            self.out.facts.view(release.index.0, at.index, None, None);
-            self.out.attachments.note_view((release.object().0, release.index.0), at.index, None);
+            self.out.facts.view(release.index.0, current.index, None, None);
+            self.out.attachments.note_view((release.object().0, release.index.0), current.index, None);
         }
+
         self.close_if_complete(&commitment);
-        self.openings.note_view(at.index);
-        self.audiences.view(at.index, at.header, permitted, &mut self.gathered.findings);
+        self.openings.note_view(current.index);
+        self.audiences.view(current.index, current.header, permitted, &mut self.accumulator.findings);
     }
 
-    pub(super) fn key_grant(&mut self, at: &IndexedLeaf<'_>, opening: &Opening) {
-        let Some(share) = self.or_invalid(at, codec::decode(&opening.share, KeyGrantShare::BYTES_MAX)) else { return };
-        self.audiences.grant(at.index, at.header, share, &mut self.gathered.findings);
+    pub(super) fn key_grant(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
+        let Some(share) = self.or_invalid(current, codec::decode(&opening.share, KeyGrantShare::BYTES_MAX)) else {
+            return;
+        };
+        self.audiences.grant(current.index, current.header, share, &mut self.accumulator.findings);
     }
 
     /// Records an attachment download with the release that best justifies it. [`crate::fetches`] also searches earlier logs.
-    pub(super) fn fetch(&mut self, at: &IndexedLeaf<'_>, opening: &Opening) {
-        let Some(FetchShare { object, hub, .. }) = self.or_invalid(at, FetchShare::decode(&opening.share)) else {
+    pub(super) fn fetch(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
+        let Some(FetchShare { object, hub, .. }) = self.or_invalid(current, FetchShare::decode(&opening.share)) else {
             return;
         };
-        let leaf = at.index;
-        let time = at.leaf.time.0;
+        let leaf = current.index;
+        let time = current.leaf.time.0;
         let is_all_shown = self.is_all_shown();
         let ground = self.out.attachments.ground(object, &hub);
         self.out.attachments.fetches.push(FetchRecord { leaf, time, object, hub, ground, is_all_shown });
@@ -172,10 +217,11 @@ impl RecordChecker<'_, '_> {
     /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
     pub(super) fn finish_views(&mut self) {
         (self.out.recipients, self.out.counts.audiences_confirmed) =
-            self.audiences.finish(&self.out.selection.period, &mut self.gathered.findings);
+            self.audiences.finish(&self.out.selection.period, &mut self.accumulator.findings);
         if !self.shown {
             return;
         }
+
         let mut open: Vec<_> = self.releases.values().map(|release| (release.index.0, release.outstanding())).collect();
         open.sort_unstable();
         for (index, outstanding) in open.into_iter().filter(|(_, outstanding)| *outstanding > 0) {

@@ -1,9 +1,12 @@
 //! Checks a release of history against the grant in the roster (`protocol-spec/22-history.md`).
 
+use std::sync::Arc;
+
 use cresset_policy::history::HistoryRecord;
 use cresset_policy::{HubPrincipal, ReleaseAudit};
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::tiles::TreeBuilder;
@@ -13,7 +16,7 @@ pub(crate) const NO_GRANT: &str = "the history release does not name its grant a
 impl RecordChecker<'_, '_> {
     pub(super) fn check_history(
         &mut self,
-        at: &IndexedLeaf<'_>,
+        current: &IndexedLeaf<'_>,
         share: &ReleaseShare,
         table: &ReleaseAudit,
         encoded: &[u8],
@@ -21,12 +24,12 @@ impl RecordChecker<'_, '_> {
     ) {
         self.out.counts.history_releases += 1;
         let Some(record) = HistoryRecord::of_table(encoded) else {
-            return self.invalid(at, NO_GRANT);
+            return self.invalid(current, NO_GRANT);
         };
         let earlier_log = (record.parent.log != self.log).then_some(record.parent.log);
-        self.target(at, &record.parent, earlier_log, tree);
+        self.target(current, &record.parent, earlier_log, tree);
         if let Some(fault) = self.cx.chain.as_ref().and_then(|chain| excess(chain, share, table, &record)) {
-            self.invalid(at, fault);
+            self.invalid(current, fault);
         }
     }
 }
@@ -39,19 +42,37 @@ pub(crate) fn excess(
     record: &HistoryRecord,
 ) -> Option<String> {
     let roster = chain.by_digest(&share.roster_digest)?;
-    let is_granted = |hub: &HubPrincipal| match &record.scope.group {
-        None => roster.extensions().history_from(&hub.hub).is_some_and(|since| since <= record.first_released),
-        Some(group) => {
-            let earlier = chain.in_force().into_iter().filter(|earlier| earlier.version() <= roster.version());
-            // The release's own roster counts even if a conflicting one appeared later, which the hub could not know.
-            let mut rosters = earlier.chain([roster]);
-            hub.groups.contains(group) && rosters.any(|known| known.extensions().history_groups.contains(group))
+    let covered_classes = record.scope.covered_classes(table);
+
+    for (position, recipient) in table.recipients.iter().enumerate() {
+        let released_classes = table.released_classes(position);
+        if released_classes.is_empty() {
+            continue;
         }
+
+        let is_within_grant = !recipient.named
+            && has_grant(chain, roster, record, recipient)
+            && released_classes.is_subset(&covered_classes);
+        if !is_within_grant {
+            return Some(format!("hub {} got history that no grant in the roster covers", recipient.hub));
+        }
+    }
+    None
+}
+
+/// Whether the rosters grant `recipient` this history: by its date, or through a sharing group.
+fn has_grant(
+    chain: &RosterChain,
+    roster: &Arc<VerifiedRoster>,
+    record: &HistoryRecord,
+    recipient: &HubPrincipal,
+) -> bool {
+    let Some(group) = &record.scope.group else {
+        return roster.extensions().history_from(&recipient.hub).is_some_and(|since| since <= record.first_released);
     };
-    let covered = record.scope.covered_classes(table);
-    table.recipients.iter().enumerate().find_map(|(number, hub)| {
-        let released = table.released_classes(number);
-        let is_within = released.is_empty() || (!hub.named && is_granted(hub) && released.is_subset(&covered));
-        (!is_within).then(|| format!("hub {} got history that no grant in the roster covers", hub.hub))
-    })
+
+    let earlier = chain.in_force().into_iter().filter(|earlier| earlier.version() <= roster.version());
+    // The release's own roster counts even if a conflicting one appeared later, which the hub could not know.
+    let mut rosters = earlier.chain([roster]);
+    recipient.groups.contains(group) && rosters.any(|known| known.extensions().history_groups.contains(group))
 }

@@ -3,6 +3,7 @@
 mod decisions;
 pub(crate) mod history;
 mod openings;
+mod private;
 mod public;
 mod roster_order;
 mod selection;
@@ -12,17 +13,15 @@ mod transfers;
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, RosterDigest, UnixSeconds};
-use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
-use cresset_protocol::log::bundle::{BundledLog, LogPaths, SidecarItem};
+use cresset_protocol::log::bundle::{BundledLog, SidecarItem};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::HeadsTable;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::manifest::PreviousGeneration;
 use cresset_protocol::log::public::DestructionStatus;
-use cresset_protocol::log::record::{AuditPart, Opening};
+use cresset_protocol::log::record::Opening;
 use serde::Serialize;
 
 use self::openings::AbsentOpenings;
@@ -31,18 +30,17 @@ use self::selection::ExpectedRecords;
 use crate::alerts::AlertRecords;
 use crate::attachments::AttachmentRecords;
 use crate::audience::{AudienceChecker, RecipientsByView};
-use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleReadError};
+use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::policy::PolicyTracker;
-use crate::signature::VerifiedBundleSignature;
 use crate::silence::SilenceDetector;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
-use crate::words::{chain, plain};
+use crate::words::{format_error, plain};
 
 /// A hub's logged statement that it received and decrypted what a leaf of another log published.
 pub(crate) struct Receipt {
@@ -133,7 +131,7 @@ fn is_zero(count: &u64) -> bool {
 
 pub(crate) struct RecordChecker<'a, 'c> {
     cx: &'c ReplayContext<'a>,
-    pub(crate) gathered: &'c mut ReplayAccumulator,
+    pub(crate) accumulator: &'c mut ReplayAccumulator,
     bundle: &'a Bundle<'a>,
     log: LogId,
     size: u64,
@@ -170,25 +168,32 @@ struct IndexedLeaf<'l> {
 }
 
 impl<'a, 'c> RecordChecker<'a, 'c> {
+    /// Creates the checker for the records of one log. `owner` is `None` if no roster lists the log.
     pub(crate) fn new(
         cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
         listed: &BundledLog,
         owner: Option<LogOwner>,
         prologue: Option<PreviousGeneration>,
-        gathered: &'c mut ReplayAccumulator,
+        accumulator: &'c mut ReplayAccumulator,
     ) -> Self {
+        let hub_id = owner.as_ref().map(|owner| owner.hub);
+        let hub_name = match &owner {
+            Some(owner) => owner.domain.clone(),
+            None => listed.log.to_string(),
+        };
+
         Self {
             cx,
-            gathered,
+            accumulator,
             bundle,
             log: listed.log,
             size: listed.size.0,
             shown: listed.own && !cx.public_only,
             own: listed.own,
             has_audit: bundle.has_audit_parts(&listed.log),
-            audiences: AudienceChecker::new(cx.consortium, listed.log, owner.as_ref().map(|owner| owner.hub)),
-            by: owner.as_ref().map_or_else(|| listed.log.to_string(), |owner| owner.domain.clone()),
+            audiences: AudienceChecker::new(cx.consortium, listed.log, hub_id),
+            by: hub_name,
             owner,
             prologue,
             heads: HeadsTable::new(),
@@ -210,6 +215,9 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }
     }
 
+    /// Checks the next leaf of the log, and its record if the sidecar `item` reveals it.
+    ///
+    /// Faults become findings. An error means only that the bundle could not be read.
     pub(crate) fn take(
         &mut self,
         index: u64,
@@ -219,62 +227,65 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     ) -> Result<(), BundleReadError> {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
         self.out.silences.extend(self.silence.observe(leaf));
-        let place = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
+
+        let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
         if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
-            self.invalid(&place, format!("misplaced or missing {kind} at leaf {index}"));
+            self.invalid(&current, format!("misplaced or missing {kind} at leaf {index}"));
         }
-        let public = leaf.kind.opening_is_public();
-        if public || leaf.flags.header_follows || item.is_some() {
-            let opening = item.and_then(|item| item.opening.clone()).filter(|_| public);
+
+        // Check the entry as other hubs see it: with its header, and with its opening only if that is public.
+        let is_public = leaf.kind.opening_is_public();
+        let opening = item.and_then(|item| item.opening.as_ref());
+        if is_public || leaf.flags.header_follows || item.is_some() {
+            let opening = if is_public { opening.cloned() } else { None };
             let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
             if let Err(error) = entry.check(&self.cx.consortium, &self.log) {
-                self.invalid(&place, chain(&error));
+                self.invalid(&current, format_error(&error));
                 return Ok(());
             }
         }
         if !leaf.kind.is_known() {
-            self.unknown(&place, &format!("leaf {}", leaf.kind));
+            self.unknown(&current, &format!("leaf {}", leaf.kind));
         }
-        let opening = item.and_then(|item| item.opening.as_ref());
-        let mut heartbeat = leaf.kind == LeafKind::Heads;
-        match opening {
-            Some(opening) if public => {
-                if self.has_audit
-                    && let Err(what) = self.audit_part(&place, opening)?
-                {
-                    self.invalid(&place, what);
-                }
-                self.current_release = None;
-                self.public(&place, opening, tree);
+
+        let is_slot = match opening {
+            Some(opening) if is_public => {
+                self.check_public_opening(&current, opening, tree)?;
+                false
             }
-            Some(opening) => heartbeat |= self.private(&place, opening, tree)? == Some(RecordKind::Slot),
+            Some(opening) => self.private(&current, opening, tree)? == Some(RecordKind::Slot),
             None => {
-                let is_excused = self.out.selection.excuses(index);
-                if is_excused {
-                    self.out.counts.openings_out_of_scope += 1;
-                } else {
-                    self.openings.note_missing(index);
-                }
-                self.unopened_view(&place);
-                // A legitimately undisclosed PRIVATE leaf may be a periodic time-slot leaf, which other hubs need not confirm.
-                heartbeat |= leaf.kind == LeafKind::Private && (is_excused || !self.shown);
-                if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(index))).is_some()
-                {
-                    self.gathered.findings.of_leaf(
-                        Verdict::Invalid,
-                        &self.log,
-                        index,
-                        "audit part has no commitment opening",
-                    );
-                }
+                self.record_absent_opening(&current);
+                // A legitimately undisclosed PRIVATE leaf may be a time-slot leaf.
+                leaf.kind == LeafKind::Private && (self.out.selection.excuses(index) || !self.shown)
             }
-        }
+        };
         if leaf.kind == LeafKind::Withdraw {
             self.withdrawn.insert(NodeHash(leaf.binding.0), index);
         }
-        if !heartbeat && self.cx.period.until.is_none_or(|until| leaf.time <= until) {
+
+        // A hub adds HEADS and time-slot leaves periodically, so other hubs need not have confirmed the latest ones.
+        let is_heartbeat = leaf.kind == LeafKind::Heads || is_slot;
+        if !is_heartbeat && self.cx.period.until.is_none_or(|until| leaf.time <= until) {
             self.out.scope_end = index + 1;
         }
+        Ok(())
+    }
+
+    fn check_public_opening(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        opening: &Opening,
+        tree: &TreeBuilder<'_>,
+    ) -> Result<(), BundleReadError> {
+        if self.has_audit
+            && let Err(fault) = self.audit_part(current, opening)?
+        {
+            self.invalid(current, fault);
+        }
+
+        self.current_release = None;
+        self.public(current, opening, tree);
         Ok(())
     }
 
@@ -290,153 +301,67 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         if let Some(at) = self.closed_at {
             self.out.closed = true;
             if at + 1 != self.size {
-                self.gathered.findings.of_leaf(Verdict::Invalid, &log, at, "leaves follow the CLOSE of the log");
+                self.accumulator.findings.of_leaf(Verdict::Invalid, &log, at, "leaves follow the CLOSE of the log");
             }
         }
+
         self.account_for_openings();
         self.finish_views();
         self.finish_transfers();
         self.out.departure = self.departure();
         self.check_withdrawals();
         self.check_evidence_files()?;
+
         self.out.facts.truncate(self.out.signed_size);
         self.out.alerts.finish(self.out.signed_size);
         Ok(self.out)
     }
 
     /// Records an event about leaf `target` of `log`, if the bundle of that log's owner is available.
-    fn note_event(&mut self, at: &IndexedLeaf<'_>, log: LogId, target: LeafIndex, (kind, time): (LeafEventKind, u64)) {
-        if let Some(owner) = self.owner.as_ref().filter(|_| self.cx.opened.contains(&log)) {
-            self.out.facts.event(log, LeafEvent { target: target.0, by: owner.hub, leaf: at.index, time, kind });
+    fn note_event(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        log: LogId,
+        target: LeafIndex,
+        (kind, time): (LeafEventKind, u64),
+    ) {
+        if let Some(owner) = &self.owner
+            && self.cx.opened.contains(&log)
+        {
+            self.out.facts.event(log, LeafEvent { target: target.0, by: owner.hub, leaf: current.index, time, kind });
         }
     }
 
     /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
-    fn unknown(&mut self, at: &IndexedLeaf<'_>, what: &str) {
-        let what = format!("{what} is not known to this auditor and was not replayed; use a newer cresset-audit");
-        self.gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+    fn unknown(&mut self, current: &IndexedLeaf<'_>, message: &str) {
+        let message = format!("{message} is not known to this auditor and was not replayed; use a newer cresset-audit");
+        self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, current.index, message);
     }
 
     /// Reports that a private record is missing, unless the leaf that needs it is outside the audited period.
-    fn not_shown(&mut self, index: u64, what: &str) {
+    fn not_shown(&mut self, index: u64, message: &str) {
         if self.out.selection.period.contains(&index) {
-            self.gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+            self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
         }
     }
 
-    fn account_for_openings(&mut self) {
-        let account = self.openings.account();
-        self.out.counts.erased = account.erased;
-        self.out.unopened_count = account.missing + account.erased + self.out.counts.openings_out_of_scope;
-        if self.shown {
-            self.out.counts.openings_missing = account.missing;
-            if account.missing > 0 {
-                let count = account.missing;
-                let leaves = &account.ranges;
-                let what = format!("{count} private openings are neither shown nor erased: leaves {leaves}");
-                self.gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
-                if let Some(options) =
-                    self.cx.signatures.get(&self.bundle.digest()).and_then(VerifiedBundleSignature::scope_options)
-                {
-                    let what = format!(
-                        "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
-                    );
-                    self.gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
-                }
-            }
-            for index in account.unexcused {
-                let what = "its opening was erased, and it is not a view of a RELEASE in the bundle: the decision, key \
-                            grant, withdrawal or receipts in it cannot be replayed";
-                self.gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
-            }
-        }
-        self.out.unopened = account.ranges;
-    }
-
-    fn private(
-        &mut self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-        tree: &TreeBuilder<'_>,
-    ) -> Result<Option<RecordKind>, BundleReadError> {
-        if !self.own {
-            self.invalid(at, "unexpected private opening for another hub's log");
-            return Ok(None);
-        }
-        if let Err(error) = opening.check(&self.cx.consortium, &self.log, at.leaf) {
-            self.invalid(at, chain(&error));
-            return Ok(None);
-        }
-        let kind = RecordKind::of_share(&opening.share);
-        if kind.is_none() || !at.leaf.kind.is_known() {
-            if let Err(what) = self.audit_part(at, opening)? {
-                self.invalid(at, what);
-            } else if at.leaf.kind.is_known() {
-                self.unknown(at, "the kind of its record");
-            }
-            return Ok(None);
-        }
-        let Some(kind) = kind.filter(|kind| kind.rule(at.leaf.kind).is_some()) else {
-            self.invalid(at, format!("this kind of record is not allowed in a {} leaf", at.leaf.kind));
-            return Ok(None);
-        };
-        *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
-        let audit = match self.audit_part(at, opening)? {
-            Ok(audit) => audit,
-            Err(what) => {
-                self.invalid(at, what);
-                return Ok(Some(kind));
-            }
-        };
-        let audit = audit.as_ref().map(|part| part.audit.as_slice());
-        if !matches!(kind, RecordKind::Publish | RecordKind::KeyGrant) {
-            self.current_release = None;
-        }
-        match kind {
-            RecordKind::Publish => self.publish(at, opening, audit),
-            RecordKind::Release => self.release(at, opening, audit, tree),
-            RecordKind::KeyGrant => self.key_grant(at, opening),
-            RecordKind::Withdraw => self.withdraw(at, opening, audit, tree),
-            RecordKind::Slot => self.slot(at, opening, audit),
-            RecordKind::AlertAck => self.out.alerts.note_step(at.index, at.leaf.time.0, &opening.share),
-            RecordKind::Transfer => self.transfer(at, opening, audit),
-            RecordKind::Fetch => self.fetch(at, opening),
-            _ => {}
-        }
-        // The handlers for Publish, Release and Slot records report a missing auditor-only part themselves.
-        if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
-            let what = format!("the audit part of this {kind:?} record is not shown");
-            self.not_shown(at.index, &what);
-        }
-        Ok(Some(kind))
-    }
-
-    fn audit_part(
-        &self,
-        at: &IndexedLeaf<'_>,
-        opening: &Opening,
-    ) -> Result<Result<Option<AuditPart>, String>, BundleReadError> {
-        let path = LogPaths(self.log).audit(LeafIndex(at.index));
-        let Some(bytes) = self.bundle.read(&path)? else { return Ok(Ok(None)) };
-        let part: Result<AuditPart, _> = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES);
-        Ok(part.map_err(|e| chain(&e)).and_then(|part| {
-            part.check(opening).map_err(|e| chain(&e))?;
-            Ok(Some(part))
-        }))
-    }
-
-    fn invalid(&mut self, at: &IndexedLeaf<'_>, what: impl AsRef<str>) {
-        self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, at.index, plain(what.as_ref()));
+    fn invalid(&mut self, current: &IndexedLeaf<'_>, message: impl AsRef<str>) {
+        self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, plain(message.as_ref()));
     }
 
     /// Returns the value, or reports the error as an INVALID leaf.
-    fn or_invalid<T>(&mut self, at: &IndexedLeaf<'_>, result: Result<T, impl std::error::Error>) -> Option<T> {
-        result.inspect_err(|error| self.invalid(at, chain(error))).ok()
+    fn or_invalid<T>(&mut self, current: &IndexedLeaf<'_>, result: Result<T, impl std::error::Error>) -> Option<T> {
+        result.inspect_err(|error| self.invalid(current, format_error(error))).ok()
     }
 }
 
 /// Returns the leaf kind that is misplaced or missing here. GENESIS belongs at indexes 0 and 1, and CONTINUES at index 2.
 fn misplaced(index: u64, kind: LeafKind, continues: bool) -> Option<LeafKind> {
-    let rule = |expected: LeafKind, here: bool| (here != (kind == expected)).then_some(expected);
-    rule(LeafKind::Genesis, index < 2).or_else(|| rule(LeafKind::Continues, continues && index == 2))
+    if (kind == LeafKind::Genesis) != (index < 2) {
+        return Some(LeafKind::Genesis);
+    }
+    if (kind == LeafKind::Continues) != (continues && index == 2) {
+        return Some(LeafKind::Continues);
+    }
+    None
 }

@@ -50,7 +50,11 @@ impl RosterOrder {
     pub(super) fn check_release(&self, version: RosterVersion, time: UnixSeconds) -> Option<String> {
         let (newer, named) = self.first_named.range(version..).find(|(newer, _)| **newer > version)?;
         let was_queued = time <= named.time && self.heads - named.heads_before <= OVERTAKING_HEADS_MAX;
-        let index = (!was_queued).then_some(named.index)?;
+        if was_queued {
+            return None;
+        }
+
+        let index = named.index;
         Some(format!("decided under roster version {version}, although leaf {index} already names version {newer}"))
     }
 }

@@ -21,6 +21,7 @@ impl ExpectedRecords {
         if !listed.own {
             return Self { period: 0..listed.size.0, is_by_hub: false };
         }
+
         let period = if cx.period.is_unbounded() {
             0..listed.size.0
         } else {
@@ -29,6 +30,7 @@ impl ExpectedRecords {
             let leaves = |(number, width)| decode_leaves(&bundle.require(&paths.leaves(number, width)).ok()?).ok();
             cx.period.leaves(leaf_bundles(listed.size).map_while(leaves).flatten().map(|leaf| leaf.time))
         };
+
         let signed = cx.signatures.get(&bundle.digest());
         Self { period, is_by_hub: signed.is_some_and(|signed| signed.selects_for(&cx.concerning, &cx.period)) }
     }

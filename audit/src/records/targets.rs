@@ -16,65 +16,75 @@ use crate::verdict::Verdict;
 use crate::words::plain;
 
 impl RecordChecker<'_, '_> {
+    /// Checks that a WITHDRAW record refers to an earlier leaf of this hub, and adds it to that object's history.
     pub(super) fn withdraw(
         &mut self,
-        at: &IndexedLeaf<'_>,
+        current: &IndexedLeaf<'_>,
         opening: &Opening,
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
     ) {
-        let Some(share) = self.or_invalid(at, WithdrawShare::decode(&opening.share)) else { return };
-        let shown = at.leaf.kind == LeafKind::Withdraw;
-        if shown && (at.leaf.binding.0 != share.target_leaf.0 || at.leaf.flags.withdraw != Some(share.reason.0)) {
-            self.invalid(at, "WITHDRAW and its leaf name different targets or reasons");
+        let Some(share) = self.or_invalid(current, WithdrawShare::decode(&opening.share)) else { return };
+
+        // A WITHDRAW leaf shows target and reason in public, so they must agree with the private record.
+        let matches_leaf =
+            current.leaf.binding.0 == share.target_leaf.0 && current.leaf.flags.withdraw == Some(share.reason.0);
+        if current.leaf.kind == LeafKind::Withdraw && !matches_leaf {
+            self.invalid(current, "WITHDRAW and its leaf name different targets or reasons");
         }
+
         let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
-        if !self.target(at, &target, share.target_log, tree) {
+        if !self.target(current, &target, share.target_log, tree) {
             return;
         }
+
+        // The auditor-only part is the reason in free text.
         let reason = audit.filter(|text| !text.is_empty()).map(|text| plain(&String::from_utf8_lossy(text)).into());
-        let event = (LeafEventKind::Withdrawn(share.reason.0, reason), at.leaf.time.0);
-        self.note_event(at, share.target_log.unwrap_or(self.log), share.target, event);
+        let event = (LeafEventKind::Withdrawn(share.reason.0, reason), current.leaf.time.0);
+        self.note_event(current, share.target_log.unwrap_or(self.log), share.target, event);
+
+        // `target_log` is set only if the target is in an earlier generation of the log.
         if share.target_log.is_none() {
             self.out.attachments.note_withdrawal(share.target.0);
-            self.about_own(at, share.target.0, format!("withdrawn ({:?})", share.reason.0));
+            self.about_own(current, share.target.0, format!("withdrawn ({:?})", share.reason.0));
         }
     }
 
-    pub(super) fn erase(&mut self, at: &IndexedLeaf<'_>, share: &EraseShare, tree: &TreeBuilder<'_>) {
-        let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(at.leaf.binding.0) };
-        if !self.target(at, &target, share.target_log, tree) {
+    pub(super) fn erase(&mut self, current: &IndexedLeaf<'_>, share: &EraseShare, tree: &TreeBuilder<'_>) {
+        let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(current.leaf.binding.0) };
+        if !self.target(current, &target, share.target_log, tree) {
             return;
         }
+
         let event = (LeafEventKind::Destroyed(share.cause), share.erased.0);
-        self.note_event(at, share.target_log.unwrap_or(self.log), share.target, event);
+        self.note_event(current, share.target_log.unwrap_or(self.log), share.target, event);
         if share.target_log.is_none() {
             if share.extent == ErasedExtent::PayloadAndOpening {
                 self.openings.note_erased(share.target.0);
             }
-            self.about_own(at, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause));
+            self.about_own(current, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause));
         }
     }
 
     /// Checks that the target hash of a record matches an earlier leaf of this log or of an earlier generation.
     pub(super) fn target(
         &mut self,
-        at: &IndexedLeaf<'_>,
+        current: &IndexedLeaf<'_>,
         target: &LeafRef,
-        elsewhere: Option<LogId>,
+        earlier_log: Option<LogId>,
         tree: &TreeBuilder<'_>,
     ) -> bool {
-        let fits = match elsewhere {
-            None => target.index.0 < at.index && tree.earlier(target.index) == Some(target.leaf),
+        let is_valid = match earlier_log {
+            None => target.index.0 < current.index && tree.earlier(target.index) == Some(target.leaf),
             Some(log) => {
-                let there = self.cx.trees.get(&log).map(|tree| tree.leaf(target.index) == Some(target.leaf));
-                self.continues(&log) && there.unwrap_or(true)
+                let has_leaf = self.cx.trees.get(&log).map(|tree| tree.leaf(target.index) == Some(target.leaf));
+                self.continues(&log) && has_leaf.unwrap_or(true)
             }
         };
-        if !fits {
-            self.invalid(at, format!("its target is not leaf {} of this log", target.index.0));
+        if !is_valid {
+            self.invalid(current, format!("its target is not leaf {} of this log", target.index.0));
         }
-        fits
+        is_valid
     }
 
     /// Whether this log succeeds `earlier`, as a later log generation of the same hub.
@@ -94,14 +104,14 @@ impl RecordChecker<'_, '_> {
         let found = tree.find(&self.withdrawn.keys().copied().collect());
         for (hash, index) in &self.withdrawn {
             if found.get(hash).is_none_or(|target| target >= index) {
-                let what = "the target of this WITHDRAW is not an earlier leaf";
-                self.gathered.findings.of_leaf(Verdict::Invalid, &self.log, *index, what);
+                let message = "the target of this WITHDRAW is not an earlier leaf";
+                self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, *index, message);
             }
         }
     }
 
-    fn about_own(&mut self, at: &IndexedLeaf<'_>, target: u64, what: String) {
-        let step = JourneyStep { by: self.by.clone(), index: at.index, time: at.leaf.time.0, what };
-        self.gathered.journeys.about(&self.log, target, step);
+    fn about_own(&mut self, current: &IndexedLeaf<'_>, target: u64, what: String) {
+        let step = JourneyStep { by: self.by.clone(), index: current.index, time: current.leaf.time.0, what };
+        self.accumulator.journeys.about(&self.log, target, step);
     }
 }

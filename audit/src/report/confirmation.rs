@@ -25,16 +25,21 @@ impl ConfirmationSummary {
         let in_scope = logs.iter().filter(|log| log.in_scope);
         let logs: Vec<(&LogReport, &ConfirmationTally)> =
             in_scope.filter_map(|log| Some((log, log.confirmations.as_ref()?))).collect();
+        if logs.is_empty() {
+            return None;
+        }
+
         let rules: BTreeSet<String> = logs.iter().map(|(_, votes)| rule(demand, votes)).collect();
-        let short: Vec<_> = logs.iter().copied().filter(|(log, votes)| votes.confirmed_size < log.scope_end).collect();
-        (!logs.is_empty()).then(|| Self {
+        let unconfirmed: Vec<_> =
+            logs.iter().copied().filter(|(log, votes)| votes.confirmed_size < log.scope_end).collect();
+        Some(Self {
             rule: Vec::from_iter(rules).join(" "),
             logs: logs.iter().map(|(log, votes)| extent(log, votes)).collect(),
-            remedy: (!short.is_empty()).then(|| remedy(demand, &short)),
+            remedy: (!unconfirmed.is_empty()).then(|| remedy(demand, &unconfirmed)),
         })
     }
 
-    pub(crate) fn sentences(&self) -> Vec<String> {
+    pub(crate) fn to_sentences(&self) -> Vec<String> {
         std::iter::once(&self.rule).chain(&self.logs).chain(&self.remedy).cloned().collect()
     }
 }
@@ -44,15 +49,15 @@ fn rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
         return "A leaf is confirmed once the quorum of the policy file has recorded it.".to_owned();
     };
     let name = fraction.name();
-    let of = votes.of;
+    let states = votes.of;
     match votes.needed {
         Some(needed) => format!(
-            "A leaf is confirmed once it is recorded in the logs of {needed} of {of} other Member States \
+            "A leaf is confirmed once it is recorded in the logs of {needed} of {states} other Member States \
              (`--confirmed-by {name}`)."
         ),
-        None if of == 0 => "No other Member State has an active hub, so no leaf can be confirmed.".to_owned(),
+        None if states == 0 => "No other Member State has an active hub, so no leaf can be confirmed.".to_owned(),
         None => format!(
-            "`--confirmed-by {name}` needs at least two other Member States, and this consortium has {of}, so no leaf \
+            "`--confirmed-by {name}` needs at least two other Member States, and this consortium has {states}, so no leaf \
              counts as confirmed."
         ),
     }
@@ -69,21 +74,26 @@ fn extent(log: &LogReport, votes: &ConfirmationTally) -> String {
     if votes.confirmed_size >= log.scope_end {
         return reached;
     }
+
     let furthest = votes.votes.iter().max_by_key(|vote| vote.size).filter(|vote| vote.size > votes.confirmed_size);
     let single = furthest.map(|vote| format!(" {} has recorded it up to leaf {}.", vote.by, vote.size - 1));
     format!("{reached} It must be confirmed up to leaf {}.{}", log.scope_end - 1, single.unwrap_or_default())
 }
 
-fn remedy(demand: &ConfirmationRequirement, short: &[(&LogReport, &ConfirmationTally)]) -> String {
-    let without_quorum = short.iter().find(|(_, votes)| votes.needed.is_none());
-    match without_quorum.filter(|_| matches!(demand, ConfirmationRequirement::Fraction(_))) {
+fn remedy(demand: &ConfirmationRequirement, unconfirmed: &[(&LogReport, &ConfirmationTally)]) -> String {
+    let without_quorum = match demand {
+        ConfirmationRequirement::Fraction(_) => unconfirmed.iter().find(|(_, votes)| votes.needed.is_none()),
+        ConfirmationRequirement::Policy(_) => None,
+    };
+
+    match without_quorum {
         Some((_, votes)) if votes.of == 0 => {
             "A new export does not help. Accept the signatures alone with `--require signed-only`.".to_owned()
         }
         Some(_) => "A new export does not help. Accept one confirmation with `--confirmed-by any`.".to_owned(),
         None => {
             // `None` sorts first, so no `--until` is suggested if any log has no confirmation at all.
-            let until = short.iter().map(|(log, _)| log.confirmed_until).min().flatten();
+            let until = unconfirmed.iter().map(|(log, _)| log.confirmed_until).min().flatten();
             let earlier = until.map(|until| format!(", or end the audit with `--until {}`", when(until)));
             let earlier = earlier.unwrap_or_default();
             format!("Hubs that are connected confirm within two minutes. Ask for a new export{earlier}.")

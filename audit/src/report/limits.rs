@@ -6,6 +6,7 @@ use crate::request::{ReplayOptions, ReplayRequest};
 use crate::words::{plain, when};
 
 impl AuditLimitations {
+    /// Lists what no replay can prove, followed by what limits this one.
     pub(crate) fn of(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, logs: &[LogReport]) -> Self {
         let mut list = vec![
             "Times come from each hub's own clock; only the order within a log is proved.".to_owned(),
@@ -17,6 +18,15 @@ impl AuditLimitations {
             ),
             "The logs do not show what a hub does outside this system.".to_owned(),
         ];
+
+        Self::add_record_limits(&mut list, logs);
+        Self::add_scope_limits(&mut list, request, options, logs);
+        Self::add_confirmation_limits(&mut list, logs);
+        Self(list)
+    }
+
+    /// Adds what the logs in scope do not show: later entries, actual recipients, and erased or omitted records.
+    fn add_record_limits(list: &mut Vec<String>, logs: &[LogReport]) {
         let in_scope = || logs.iter().filter(|log| log.in_scope);
         if let Some(newest) = in_scope().filter_map(|log| log.newest).min() {
             list.push(format!(
@@ -24,6 +34,7 @@ impl AuditLimitations {
                 when(newest)
             ));
         }
+
         if in_scope().any(|log| log.records.releases_confirmed > 0) {
             list.push(
                 "The recipients of keys and TLP:RED views are taken from the sender's own records. Only the receipts in \
@@ -31,10 +42,12 @@ impl AuditLimitations {
                     .to_owned(),
             );
         }
+
         let erased: u64 = in_scope().map(|log| log.records.erased).sum();
         if erased > 0 {
             list.push(format!("The records of {erased} leaves were erased: their markings could not be compared."));
         }
+
         let left_out: u64 = in_scope().map(|log| log.records.openings_out_of_scope).sum();
         if left_out > 0 {
             list.push(format!(
@@ -42,30 +55,49 @@ impl AuditLimitations {
                  destruction may be among them."
             ));
         }
+    }
+
+    /// Adds what the auditor's choice of hubs and records leaves out.
+    fn add_scope_limits(
+        list: &mut Vec<String>,
+        request: &ReplayRequest<'_>,
+        options: &ReplayOptions<'_>,
+        logs: &[LogReport],
+    ) {
         if !options.concerning.is_empty() {
             let hubs = plain(&options.concerning.join(", "));
             list.push(format!(
                 "The exporting hub chose which records concern {hubs}. Only a bundle from {hubs} can show that one is missing."
             ));
         }
-        let is_earlier =
-            |log: &&LogReport| !log.in_scope && log.hub.is_some() && in_scope().any(|other| other.hub == log.hub);
-        for log in logs.iter().filter(is_earlier) {
+
+        for log in logs {
+            // A log outside the scope whose hub is audited is an earlier generation of that hub's log.
+            let is_hub_audited = log.hub.is_some() && logs.iter().any(|other| other.in_scope && other.hub == log.hub);
+            if log.in_scope || !is_hub_audited {
+                continue;
+            }
             list.push(format!(
                 "The earlier generation {} is not in scope. `--hub` includes it, and `cresset export --generation` \
                  exports its private records.",
                 log.origin
             ));
         }
+
         if request.public_only {
             list.push("Only public records were audited: decisions and receipts were not replayed.".to_owned());
         }
+    }
+
+    /// Adds what other hubs cannot or need not confirm.
+    fn add_confirmation_limits(list: &mut Vec<String>, logs: &[LogReport]) {
         let mut tallies = logs.iter().filter_map(|log| log.confirmations.as_ref());
         if tallies.any(|tally| tally.needed.is_none() && tally.demand != "policy file") {
             list.push(
                 "There are fewer than two other Member States with an active hub: no quorum can confirm.".to_owned(),
             );
         }
+
         if logs.iter().any(|log| log.scope_end < log.size) {
             list.push(
                 "Heads, slots and private leaves at the end of a log, and leaves after the audited period, need no \
@@ -73,6 +105,5 @@ impl AuditLimitations {
                     .to_owned(),
             );
         }
-        Self(list)
     }
 }

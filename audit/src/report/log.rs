@@ -54,20 +54,25 @@ pub struct LogReport {
 }
 
 impl LogReport {
+    /// Builds the report on a log that was replayed to its end. `worst_finding` is the worst verdict among its
+    /// findings.
     pub(crate) fn of(
         replay: &LogReplay,
         in_scope: bool,
         confirmations: ConfirmationTally,
         confirmed_until: Option<u64>,
-        worst: Option<Verdict>,
+        worst_finding: Option<Verdict>,
     ) -> Self {
-        let witnessed = confirmations.confirmed_size >= replay.records.scope_end;
-        let base = match (witnessed, replay.prologue.is_some()) {
-            (true, false) => Verdict::Witnessed,
-            (true, true) => Verdict::Recovered,
-            (false, _) => Verdict::SignedOnly,
+        // The confirmations decide the best verdict that the log can get. Findings can only make it worse.
+        let best_possible = if confirmations.confirmed_size < replay.records.scope_end {
+            Verdict::SignedOnly
+        } else if replay.prologue.is_some() {
+            Verdict::Recovered
+        } else {
+            Verdict::Witnessed
         };
-        let judged = worst.map_or(base, |worst| worst.max(base));
+        let verdict = worst_finding.map_or(best_possible, |finding| finding.max(best_possible));
+
         Self {
             log: replay.listed.log.to_string(),
             origin: replay.listed.origin.to_string(),
@@ -75,7 +80,7 @@ impl LogReport {
             country: replay.owner.as_ref().map(|owner| owner.country.clone()),
             own: replay.listed.own,
             in_scope,
-            verdict: judged.name(),
+            verdict: verdict.name(),
             size: replay.listed.size.0,
             root: Some(replay.root.to_string()),
             checkpoints: replay.checkpoints,
@@ -87,12 +92,15 @@ impl LogReport {
             policies: replay.records.policies.changes.clone(),
             policies_omitted: replay.records.policies.omitted,
             records: replay.records.counts.clone(),
-            judged,
+            judged: verdict,
         }
     }
 
-    pub(crate) fn failed(listed: &BundledLog, in_scope: bool, worst: Option<Verdict>) -> Self {
-        let judged = worst.unwrap_or(Verdict::Invalid);
+    /// Builds the report on a log that could not be replayed to its end, from what the bundle's manifest says about
+    /// it.
+    pub(crate) fn failed(listed: &BundledLog, in_scope: bool, worst_finding: Option<Verdict>) -> Self {
+        let verdict = worst_finding.unwrap_or(Verdict::Invalid);
+
         Self {
             log: listed.log.to_string(),
             origin: listed.origin.to_string(),
@@ -100,7 +108,7 @@ impl LogReport {
             country: None,
             own: listed.own,
             in_scope,
-            verdict: judged.name(),
+            verdict: verdict.name(),
             size: listed.size.0,
             root: None,
             checkpoints: 0,
@@ -112,7 +120,7 @@ impl LogReport {
             policies: Vec::new(),
             policies_omitted: 0,
             records: RecordCounts::default(),
-            judged,
+            judged: verdict,
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) use self::transfers::{PartnerReport, PartnerResults};
 use crate::alerts::AlertReport;
 use crate::bundle::Bundle;
 use crate::context::ReplayAccumulator;
-use crate::finding::Finding;
+use crate::finding::{Finding, Findings};
 use crate::journey::ObjectJourney;
 use crate::notices::Notice;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
@@ -168,13 +168,13 @@ impl RosterReport {
     pub(crate) fn of(chain: &RosterChain, suspensions: &Suspensions) -> Self {
         let current = chain.current();
         let versions: Vec<u64> = chain.iter().map(|roster| roster.version().0).collect();
-        let of_several = versions.chunk_by(|a, b| a == b).filter(|one| one.len() > 1);
+        let conflicts = versions.chunk_by(|a, b| a == b).filter(|same_version| same_version.len() > 1);
         Self {
             version: current.version().0,
             digest: current.digest().to_string(),
             active_hubs: current.active_hubs().count() as u64,
             rescued: chain.iter().filter(|roster| roster.signed().rescue.is_some()).map(|r| r.version().0).collect(),
-            twins: of_several.filter_map(|twins| twins.first().copied()).collect(),
+            twins: conflicts.filter_map(|twins| twins.first().copied()).collect(),
             suspensions: suspensions.report(chain),
         }
     }
@@ -185,33 +185,26 @@ impl Report {
     pub(crate) fn conclude(
         request: &ReplayRequest<'_>,
         options: &ReplayOptions<'_>,
-        replayed: ReportParts,
-        mut gathered: ReplayAccumulator,
+        parts: ReportParts,
+        mut accumulator: ReplayAccumulator,
     ) -> Self {
-        let ReportParts {
-            consortium,
-            bundles,
-            chosen_by: scope_chosen_by,
-            logs,
-            rosters,
-            notices,
-            alerts,
-            transfers,
-            titles,
-        } = replayed;
-        if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
-            gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
+        let ReportParts { consortium, bundles, chosen_by, logs, rosters, notices, alerts, transfers, titles } = parts;
+        if logs.is_empty() && accumulator.findings.worst_of_bundles().is_none() {
+            accumulator.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
-        let grave = gathered.findings.worst_of_logs().filter(|verdict| *verdict >= Verdict::Diverged);
-        let in_scope = logs.iter().filter(|log| log.in_scope).map(|log| log.judged).max();
-        let worst = [gathered.findings.worst_of_bundles(), grave, in_scope].into_iter().flatten().max();
-        // No verdict at all means that nothing was verified, which must not pass.
-        let worst = worst.unwrap_or(Verdict::Incomplete);
+        let worst = overall_verdict(&accumulator.findings, &logs);
+
         let mut limits = AuditLimitations::of(request, options, &logs);
-        limits.0.extend((!transfers.is_empty()).then(|| self::transfers::LIMIT.to_owned()));
-        let confirmation = ConfirmationSummary::of(&request.demand, &logs).filter(|_| worst < Verdict::Unanchored);
-        let (objects, objects_omitted) = gathered.journeys.into_parts();
-        let (findings, findings_omitted) = gathered.findings.into_parts();
+        if !transfers.is_empty() {
+            limits.0.push(self::transfers::LIMIT.to_owned());
+        }
+
+        // Confirmations mean nothing if the logs are unanchored, forked or invalid.
+        let confirmation =
+            if worst < Verdict::Unanchored { ConfirmationSummary::of(&request.demand, &logs) } else { None };
+
+        let (objects, objects_omitted) = accumulator.journeys.into_parts();
+        let (findings, findings_omitted) = accumulator.findings.into_parts();
         Self {
             format: FORMAT,
             verdict: worst.name(),
@@ -221,7 +214,7 @@ impl Report {
             since: options.since.map(|since| since.0),
             concerning: options.concerning.iter().map(|hub| plain(hub)).collect(),
             until: request.until.map(|until| until.0),
-            scope_chosen_by,
+            scope_chosen_by: chosen_by,
             bundles,
             rosters,
             logs,
@@ -247,7 +240,7 @@ impl Report {
 
     /// Describes the confirmation rule, how far each log in scope meets it, and what to do if a log falls short.
     pub fn confirmation_in_words(&self) -> Vec<String> {
-        self.confirmation.as_ref().map(ConfirmationSummary::sentences).unwrap_or_default()
+        self.confirmation.as_ref().map(ConfirmationSummary::to_sentences).unwrap_or_default()
     }
 
     /// Renders the report as JSON. [`Self::digest`] hashes exactly these bytes.
@@ -260,4 +253,13 @@ impl Report {
     pub fn digest(&self) -> String {
         HEXLOWER.encode(&Sha256::digest(self.to_json()))
     }
+}
+
+/// Returns the worst verdict among the bundles, the logs in scope, and any fork or forgery in other logs.
+fn overall_verdict(findings: &Findings, logs: &[LogReport]) -> Verdict {
+    let fork_or_forgery = findings.worst_of_logs().filter(|verdict| *verdict >= Verdict::Diverged);
+    let worst_in_scope = logs.iter().filter(|log| log.in_scope).map(|log| log.judged).max();
+
+    // No verdict at all means that nothing was verified, which must not pass.
+    findings.worst_of_bundles().max(fork_or_forgery).max(worst_in_scope).unwrap_or(Verdict::Incomplete)
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use cresset_protocol::ids::{LogId, ObjectUuid};
 
-use super::{LogReport, Report, ScopeSource};
+use super::{LogReport, Report, RosterReport, ScopeSource};
 use crate::alerts::elapsed;
 use crate::finding::Finding;
 use crate::records::RecordCounts;
@@ -19,53 +19,53 @@ impl Report {
         out
     }
 
+    /// Writes the whole report: first the verdict and what it rests on, then the findings and details.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "{}: {}", self.verdict, self.worst.words())?;
         writeln!(out, "result sha256:{}", self.digest())?;
-        let named =
-            if self.consortium_named { "named by the auditor" } else { "as the bundle says, NOT named by the auditor" };
+
         if let Some(consortium) = &self.consortium {
-            writeln!(out, "consortium {consortium} ({named})")?;
+            let source = if self.consortium_named {
+                "named by the auditor"
+            } else {
+                "as the bundle says, NOT named by the auditor"
+            };
+            writeln!(out, "consortium {consortium} ({source})")?;
         }
         if let Some(rosters) = &self.rosters {
-            writeln!(out, "roster version {}, {} active hubs", rosters.version, rosters.active_hubs)?;
-            for version in &rosters.rescued {
-                writeln!(
-                    out,
-                    "roster version {version} was authorised by the hubs and the root key, without a quorum of officers"
-                )?;
-            }
-        }
-        for version in self.rosters.iter().flat_map(|rosters| &rosters.twins) {
-            writeln!(
-                out,
-                "officers signed several rosters of version {version}: keys were misused, or a mistake was made"
-            )?;
-        }
-        for SuspensionReport { hub, officer, from, until, reason } in
-            self.rosters.iter().flat_map(|rosters| &rosters.suspensions)
-        {
-            writeln!(out, "`{officer}` suspended {hub} from {} until {}: {reason}", when(*from), when(*until))?;
+            rosters.write_text(out)?;
         }
         for bundle in &self.bundles {
-            let signed =
-                bundle.signed.as_ref().map_or("not signed".to_owned(), |signed| format!("signed by {}", signed.by));
+            let signed = match &bundle.signed {
+                Some(signature) => format!("signed by {}", signature.by),
+                None => "not signed".to_owned(),
+            };
             writeln!(out, "bundle {}: {} files, {} bytes, {signed}", bundle.digest, bundle.files, bundle.bytes)?;
         }
+
         self.write_scope(out)?;
         if self.confirmation.is_some() {
             writeln!(out, "\nConfirmation\n  {}", self.confirmation_in_words().join("\n  "))?;
         }
         self.write_findings(out)?;
-        self.logs.iter().try_for_each(|log| log.write_text(out))?;
+
+        for log in &self.logs {
+            log.write_text(out)?;
+        }
         if !self.transfers.is_empty() {
             writeln!(out, "\nTransfers (`cresset-audit transfers` lists them)")?;
-            self.transfers.iter().try_for_each(|partner| writeln!(out, "  {}", partner.sentences()))?;
+            for partner in &self.transfers {
+                writeln!(out, "  {}", partner.to_sentences())?;
+            }
         }
         self.write_alerts(out)?;
         self.write_objects(out)?;
+
         writeln!(out, "\nLimits of this evidence")?;
-        self.limits.0.iter().try_for_each(|limit| writeln!(out, "  * {limit}"))
+        for limit in &self.limits.0 {
+            writeln!(out, "  * {limit}")?;
+        }
+        Ok(())
     }
 
     fn write_scope(&self, out: &mut String) -> std::fmt::Result {
@@ -75,6 +75,7 @@ impl Report {
             ScopeSource::Bundles => "the hubs that exported the bundles; if you expected another, name it with --hub",
             ScopeSource::Default => "every log, because a bundle does not prove which hub exported it",
         };
+
         writeln!(out, "\nScope ({how})")?;
         if let Some(scope) = self.narrowed_to() {
             writeln!(out, "  only {scope}")?;
@@ -90,6 +91,7 @@ impl Report {
         if self.findings.is_empty() && self.notices.is_empty() {
             return writeln!(out, "\nNo findings.");
         }
+
         writeln!(out, "\nFindings")?;
         for finding in &self.findings {
             writeln!(out, "  {}", self.finding_in_words(finding))?;
@@ -117,13 +119,17 @@ impl Report {
         Ok(())
     }
 
+    /// Writes the steps of each object, from its release to its erasure.
     fn write_objects(&self, out: &mut String) -> std::fmt::Result {
         for journey in &self.objects {
             writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.name_of(&journey.log))?;
-            let key = LogId::from_hex(&journey.log).ok().zip(ObjectUuid::parse_hyphenated(&journey.object).ok());
-            if let Some(title) = key.and_then(|(log, object)| self.titles.get(&log, &object)) {
+            if let Ok(log) = LogId::from_hex(&journey.log)
+                && let Ok(object) = ObjectUuid::parse_hyphenated(&journey.object)
+                && let Some(title) = self.titles.get(&log, &object)
+            {
                 writeln!(out, "  unverified title: {title}")?;
             }
+
             for step in &journey.steps {
                 writeln!(out, "  {}  {} leaf {}: {}", when(step.time), step.by, step.index, step.what)?;
             }
@@ -131,11 +137,12 @@ impl Report {
                 writeln!(out, "  and {} more steps", journey.steps_omitted)?;
             }
         }
+
         if self.objects_omitted > 0 {
             writeln!(out, "\n{} log entries about other objects are not listed", self.objects_omitted)?;
         }
         if !self.objects.is_empty() {
-            writeln!(out, "\n{}", self.titles.notes().join("\n"))?;
+            writeln!(out, "\n{}", self.titles.reliability_notes().join("\n"))?;
         }
         Ok(())
     }
@@ -160,7 +167,31 @@ impl Report {
     }
 }
 
+impl RosterReport {
+    fn write_text(&self, out: &mut String) -> std::fmt::Result {
+        writeln!(out, "roster version {}, {} active hubs", self.version, self.active_hubs)?;
+
+        for version in &self.rescued {
+            writeln!(
+                out,
+                "roster version {version} was authorised by the hubs and the root key, without a quorum of officers"
+            )?;
+        }
+        for version in &self.twins {
+            writeln!(
+                out,
+                "officers signed several rosters of version {version}: keys were misused, or a mistake was made"
+            )?;
+        }
+        for SuspensionReport { hub, officer, from, until, reason } in &self.suspensions {
+            writeln!(out, "`{officer}` suspended {hub} from {} until {}: {reason}", when(*from), when(*until))?;
+        }
+        Ok(())
+    }
+}
+
 impl LogReport {
+    /// Writes the report's section on this log.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
         let country = self.country.as_deref().unwrap_or("??");
         let role = match (self.own, self.in_scope) {
@@ -174,6 +205,7 @@ impl LogReport {
         if let (Some(root), Some(newest)) = (&self.root, self.newest) {
             writeln!(out, "  root {root}, newest checkpoint {}", when(newest))?;
         }
+
         let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
         writeln!(out, "  leaves: {}", kinds.join(", "))?;
         if !self.records.private_openings.is_empty() {
@@ -181,13 +213,26 @@ impl LogReport {
                 self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
             writeln!(out, "  private openings: {}", kinds.join(", "))?;
         }
+
         // The bundle lacks the text of other hubs' policies. Their digests appear in the JSON report.
-        for policy in self.policies.iter().filter(|_| self.own) {
-            writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, when(policy.time))?;
+        if self.own {
+            for policy in &self.policies {
+                writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, when(policy.time))?;
+            }
         }
+
+        self.write_release_counts(out)?;
+        if let Some(departure) = &self.departure {
+            writeln!(out, "  {}", departure.words())?;
+        }
+        self.write_confirmations(out)
+    }
+
+    /// Writes how many releases the replay confirmed, and counts those that have a command of their own.
+    fn write_release_counts(&self, out: &mut String) -> std::fmt::Result {
         let RecordCounts { releases_confirmed, releases_not_confirmed, decisions, .. } = self.records;
-        if releases_confirmed + releases_not_confirmed > 0 {
-            let total = releases_confirmed + releases_not_confirmed;
+        let total = releases_confirmed + releases_not_confirmed;
+        if total > 0 {
             writeln!(
                 out,
                 "  decisions: {releases_confirmed} of {total} releases confirmed, {decisions} decisions re-evaluated"
@@ -198,6 +243,7 @@ impl LogReport {
                 "  consistent with the decisions: {audiences_confirmed} audiences, {receipts_confirmed} receipts of other hubs"
             )?;
         }
+
         if self.records.history_releases > 0 {
             let releases = self.records.history_releases;
             writeln!(
@@ -209,9 +255,10 @@ impl LogReport {
             let views = self.records.matching_views;
             writeln!(out, "  private matching: {views} views, which `cresset-audit matches` lists")?;
         }
-        if let Some(departure) = &self.departure {
-            writeln!(out, "  {}", departure.words())?;
-        }
+        Ok(())
+    }
+
+    fn write_confirmations(&self, out: &mut String) -> std::fmt::Result {
         let Some(confirmed) = &self.confirmations else { return Ok(()) };
         let votes: Vec<String> =
             confirmed.votes.iter().map(|vote| format!("{} up to {}", vote.by, vote.size)).collect();

@@ -39,11 +39,13 @@ pub(crate) type PartnerResults = BTreeMap<ConsortiumId, (&'static str, String)>;
 impl PartnerReport {
     /// Returns one report per partner, sorted by name. Partners with neither a transfer nor a bundle are omitted.
     pub(crate) fn all_of(ledger: &TransferLedger, period: &Period, results: &PartnerResults) -> Vec<Self> {
+        // A partner whose bundles were replayed gets a report even without transfers.
         let mut sums: BTreeMap<ConsortiumId, Self> = results.keys().map(|id| (*id, Self::default())).collect();
         for (_, log) in ledger.audited() {
             for (receiver, files) in &log.records.files {
                 sums.entry(*receiver).or_default().files_left += files;
             }
+
             for export in log.records.exports.iter().filter(|export| period.contains(UnixSeconds(export.time))) {
                 let sum = sums.entry(export.receiver.consortium).or_default();
                 match export.item {
@@ -51,6 +53,7 @@ impl PartnerReport {
                     ExportedItem::Withdrawal(_) => sum.withdrawals_left += 1,
                 }
             }
+
             for import in log.records.imports.values().filter(|import| period.contains(UnixSeconds(import.time))) {
                 let sum = sums.entry(import.partner).or_default();
                 sum.objects_arrived += 1;
@@ -58,20 +61,21 @@ impl PartnerReport {
                 sum.records_found += u64::from(import.file.is_some());
             }
         }
-        let complete = |(id, sum): (ConsortiumId, Self)| {
+
+        let mut reports = Vec::new();
+        for (id, sum) in sums {
             let roster = ledger.partners.get(&id).and_then(|partner| partner.roster.as_ref());
             let (verdict, result) = results.get(&id).cloned().unzip();
             let partner = ledger.name(&id).to_owned();
             let roster_version = roster.map(|(version, _)| version.0);
-            Self { partner, consortium: id.to_string(), roster_version, verdict, result, ..sum }
-        };
-        let mut reports: Vec<Self> = sums.into_iter().map(complete).collect();
+            reports.push(Self { partner, consortium: id.to_string(), roster_version, verdict, result, ..sum });
+        }
         reports.sort_by(|a, b| a.partner.cmp(&b.partner));
         reports
     }
 
     /// Summarises the exports and imports, and how far they were verified.
-    pub(crate) fn sentences(&self) -> String {
+    pub(crate) fn to_sentences(&self) -> String {
         let mut text = format!(
             "To `{}`: {} and {}, in {}. From it: {}.",
             self.partner,

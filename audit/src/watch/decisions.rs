@@ -22,25 +22,28 @@ use crate::policy::PolicyTracker;
 use crate::records::history::{NO_GRANT, excess};
 use crate::release::judge;
 use crate::verdict::Verdict;
-use crate::words::{chain, count, plain};
+use crate::words::{count, format_error, plain};
 
+/// Checks the private records that the bundle adds to `log`, and advances the log's progress past them.
 pub(super) fn check(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
-    found: &mut NewFindings,
+    findings: &mut NewFindings,
 ) -> IntakeResult<()> {
     let progress = &mut log.private;
     let Some(end) = reader.end_after(progress.size, Prerequisite::PrivateRecords)? else { return Ok(()) };
     let policies = policies(reader)?;
+
+    // Only leaves that are already verified and stored in `tree` can authenticate a record.
     for entries in reader.entries(progress.size..end.min(log.verified.size)) {
         for (index, entry) in entries? {
             require(entry.leaf.hash() == tree.node(0, index)?, "the leaves do not match their checkpoint")?;
             if let Some(opening) = &entry.opening {
-                for (verdict, what) in check_record(reader, progress, &policies, index, &entry.leaf, opening)? {
+                for (verdict, message) in check_record(reader, progress, &policies, index, &entry.leaf, opening)? {
                     let kind =
                         if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
-                    found.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", plain(&what))));
+                    findings.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", plain(&message))));
                 }
             } else {
                 progress.unopened.insert(index);
@@ -48,10 +51,14 @@ pub(super) fn check(
             progress.size = index + 1;
         }
     }
-    if let Some(first) = progress.unopened.first().copied().filter(|_| progress.size == reader.listed.size.0) {
+
+    // A later ERASE leaf may excuse a missing record, so report them only at the end of the log.
+    if progress.size == reader.listed.size.0
+        && let Some(&first) = progress.unopened.first()
+    {
         let missing = count(std::mem::take(&mut progress.unopened).len() as u64, "private record");
-        let what = format!("{missing} neither shown nor erased, the first at leaf {first}");
-        found.push((FindingKind::NotReplayed, reader.entry.origin.clone(), what));
+        let message = format!("{missing} neither shown nor erased, the first at leaf {first}");
+        findings.push((FindingKind::NotReplayed, reader.entry.origin.clone(), message));
     }
     Ok(())
 }
@@ -65,6 +72,8 @@ fn policies(reader: &LogReader<'_>) -> IntakeResult<BundleSet> {
     }
 }
 
+/// Checks one record against its leaf, and evaluates it again if it is a release decision.
+///
 /// Returns the faults of the record itself. An error means that the bundle misrepresents the record.
 fn check_record(
     reader: &LogReader<'_>,
@@ -75,43 +84,64 @@ fn check_record(
     opening: &Opening,
 ) -> IntakeResult<Vec<(Verdict, String)>> {
     opening.check(&reader.bundle.manifest().consortium, &reader.listed.log, leaf).map_err(invalid)?;
+
     if leaf.kind.opening_is_public() {
-        match PublicShare::decode(leaf, &reader.listed.log, &opening.share) {
-            Ok(PublicShare::Policy(share)) => progress.policy = Some(share.bundles),
-            Ok(PublicShare::Erase(share))
-                if share.target_log.is_none() && share.extent == ErasedExtent::PayloadAndOpening =>
-            {
-                progress.unopened.remove(&share.target.0);
-            }
-            _ => {}
-        }
+        track_public_record(reader, progress, leaf, opening);
         return Ok(Vec::new());
     }
     if RecordKind::of_share(&opening.share) != Some(RecordKind::Release) {
         return Ok(Vec::new());
     }
+
     let share = match ReleaseShare::decode(&opening.share) {
         Ok(share) => share,
-        Err(error) => return Ok(vec![(Verdict::Invalid, chain(&error))]),
+        Err(error) => return Ok(vec![(Verdict::Invalid, format_error(&error))]),
     };
-    let mut table = None;
-    if let Some(bytes) = reader.bundle.read(&reader.paths().audit(LeafIndex(index)))? {
-        let part: AuditPart = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(invalid)?;
-        part.check(opening).map_err(invalid)?;
-        table = Some(part);
-    }
-    let table = table.as_ref().map(|part| part.audit.as_slice());
-    let wrong_policy = PolicyTracker::resume(progress.policy.clone()).fault(&share, Some(reader.chain), policies);
-    let judged = judge(LeafIndex(index), leaf, share, table, Some(&reader.hub.id), Some(reader.chain), policies);
-    let mut faults = judged.faults;
-    if let Some(decided) = judged.table.filter(|decided| decided.is_history()) {
-        let fault = match table.and_then(HistoryRecord::of_table) {
-            Some(record) => excess(reader.chain, &judged.open.share, &decided, &record),
+    let audit_part = read_audit_part(reader, index, opening)?;
+    let table_bytes = audit_part.as_ref().map(|part| part.audit.as_slice());
+
+    let policy_fault = PolicyTracker::resume(progress.policy.clone()).fault(&share, Some(reader.chain), policies);
+    let evaluation =
+        judge(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), Some(reader.chain), policies);
+    let mut faults = evaluation.faults;
+
+    // Giving earlier objects to a new member also needs a grant in the roster.
+    if let Some(table) = evaluation.table
+        && table.is_history()
+    {
+        let grant_fault = match table_bytes.and_then(HistoryRecord::of_table) {
+            Some(record) => excess(reader.chain, &evaluation.open.share, &table, &record),
             None => Some(NO_GRANT.to_owned()),
         };
-        faults.extend(fault.map(|what| (Verdict::Invalid, what)));
+        if let Some(fault) = grant_fault {
+            faults.push((Verdict::Invalid, fault));
+        }
     }
-    faults.extend(wrong_policy.map(|what| (Verdict::Invalid, what.to_owned())));
+    if let Some(fault) = policy_fault {
+        faults.push((Verdict::Invalid, fault.to_owned()));
+    }
+
     progress.releases += 1;
     Ok(faults)
+}
+
+/// Follows the public records on which private ones depend: changes of policy, and erasures.
+fn track_public_record(reader: &LogReader<'_>, progress: &mut PrivateProgress, leaf: &Leaf, opening: &Opening) {
+    match PublicShare::decode(leaf, &reader.listed.log, &opening.share) {
+        Ok(PublicShare::Policy(share)) => progress.policy = Some(share.bundles),
+        Ok(PublicShare::Erase(share))
+            if share.target_log.is_none() && share.extent == ErasedExtent::PayloadAndOpening =>
+        {
+            progress.unopened.remove(&share.target.0);
+        }
+        _ => {}
+    }
+}
+
+/// Reads and verifies a record's auditor-only part, if the bundle has it.
+fn read_audit_part(reader: &LogReader<'_>, index: u64, opening: &Opening) -> IntakeResult<Option<AuditPart>> {
+    let Some(bytes) = reader.bundle.read(&reader.paths().audit(LeafIndex(index)))? else { return Ok(None) };
+    let part: AuditPart = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(invalid)?;
+    part.check(opening).map_err(invalid)?;
+    Ok(Some(part))
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use super::state::Prerequisite;
 use crate::bundle::BundleReadError;
-use crate::words::chain;
+use crate::words::format_error;
 
 pub(super) enum IntakeError {
     /// The file is incomplete or damaged, which says nothing against its hub.
@@ -21,7 +21,7 @@ pub(super) enum IntakeError {
 pub(super) type IntakeResult<T> = Result<T, IntakeError>;
 
 pub(super) fn invalid(error: impl std::error::Error) -> IntakeError {
-    IntakeError::Invalid(chain(&error))
+    IntakeError::Invalid(format_error(&error))
 }
 
 pub(super) fn require(condition: bool, otherwise: &str) -> IntakeResult<()> {
@@ -30,7 +30,7 @@ pub(super) fn require(condition: bool, otherwise: &str) -> IntakeResult<()> {
 
 impl From<BundleReadError> for IntakeError {
     fn from(error: BundleReadError) -> Self {
-        Self::Unreadable(chain(&error))
+        Self::Unreadable(format_error(&error))
     }
 }
 

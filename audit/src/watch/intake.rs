@@ -52,13 +52,13 @@ impl Intake<'_> {
 
     fn note(&mut self, error: IntakeError, part: &str) -> io::Result<()> {
         match error {
-            IntakeError::Unreadable(what) => self.seen.problem = Some(what),
-            IntakeError::Waiting(prerequisite, what) => {
+            IntakeError::Unreadable(message) => self.seen.problem = Some(message),
+            IntakeError::Waiting(prerequisite, message) => {
                 self.seen.waits_for.push(prerequisite);
-                self.seen.problem = Some(what);
+                self.seen.problem = Some(message);
             }
-            IntakeError::Invalid(what) => {
-                self.found.push((FindingKind::Invalid, self.path.display().to_string(), format!("{part}: {what}")));
+            IntakeError::Invalid(message) => {
+                self.found.push((FindingKind::Invalid, self.path.display().to_string(), format!("{part}: {message}")));
             }
             IntakeError::Fork => self.found.push((FindingKind::Fork, part.to_owned(), FORK.to_owned())),
             IntakeError::State(error) => return Err(error),
@@ -66,6 +66,7 @@ impl Intake<'_> {
         Ok(())
     }
 
+    /// Verifies the bundle's rosters, signature and logs, and adds what is new in them to the watcher's state.
     fn read_bundle(&mut self, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
         let archive = TarBundle::open(self.path).map_err(|error| IntakeError::Unreadable(format!("it {error}")))?;
         let bundle = Bundle::open_lazily(&archive)?;
@@ -73,30 +74,40 @@ impl Intake<'_> {
         if manifest.consortium != self.consortium {
             return Err(IntakeError::Unreadable(format!("it is of another consortium, {}", manifest.consortium)));
         }
+
+        // A bundle from the future would make every other log look silent, so it has to wait.
         let due = manifest.created.0.saturating_sub(CLOCK_SKEW_SECONDS_MAX);
         if due > self.now {
-            let what = format!("it is dated {}; check the hub's clock and this one", when(manifest.created.0));
-            return Err(IntakeError::Waiting(Prerequisite::Time(due), what));
+            let message = format!("it is dated {}; check the hub's clock and this one", when(manifest.created.0));
+            return Err(IntakeError::Waiting(Prerequisite::Time(due), message));
         }
+
         extend_chain(&bundle, chain)?;
         let chain = chain.as_ref().ok_or_else(|| missing_roster(0))?;
         if chain.is_disputed() {
-            let what = format!("a quorum has signed several rosters of version {}", chain.current().version());
-            self.found.push((FindingKind::Fork, "roster".to_owned(), what));
+            let message = format!("a quorum has signed several rosters of version {}", chain.current().version());
+            self.found.push((FindingKind::Fork, "roster".to_owned(), message));
         }
+
         let signature = VerifiedBundleSignature::verify(&bundle, chain).map_err(IntakeError::Invalid)?;
         for listed in &manifest.logs {
             let Some((hub, entry)) = log_entry(chain, &listed.log) else { continue };
             let reader = LogReader { bundle: &bundle, listed, chain, hub, entry };
-            if let Err(error) = self.read_log(&reader, signature.as_ref().filter(|_| listed.own)) {
+            let owner_signature = if listed.own { signature.as_ref() } else { None };
+            // A fault in one log must not keep the others from being read.
+            if let Err(error) = self.read_log(&reader, owner_signature) {
                 self.note(error, &entry.origin)?;
             }
+
             // A signature alone is not an export: a hub could leave out its own log, and so all its decisions.
-            if let Some(time) = self.state.logs.get(&listed.log).map(|log| log.exported.time).filter(|time| *time > 0) {
+            if let Some(log) = self.state.logs.get(&listed.log)
+                && log.exported.time > 0
+            {
                 let newest = self.state.exports.entry(hub.domain.clone()).or_default();
-                *newest = time.max(*newest);
+                *newest = log.exported.time.max(*newest);
             }
         }
+
         Ok(self.compare_heads(chain)?)
     }
 
@@ -105,6 +116,7 @@ impl Intake<'_> {
         require(reader.listed.origin.as_str() == reader.entry.origin, "the manifest names another origin")?;
         let tree = StoredTree::open(self.directory, &reader.listed.log)?;
         let log = self.state.logs.entry(reader.listed.log).or_default();
+
         logs::check_newest(reader, log, &tree, signature.map(|signature| signature.time), &mut self.found)?;
         logs::extend(reader, log, &tree, &mut self.found)?;
         if signature.is_some_and(|signature| signature.scope_options().is_none()) {
@@ -124,8 +136,8 @@ impl Intake<'_> {
                 if tree.root_at(head.size.0)? == head.root {
                     witness.confirms.insert(id, head.size.0);
                 } else if let Some(((_, log), (by, _))) = log_entry(chain, &id).zip(log_entry(chain, witness_id)) {
-                    let what = format!("{} has recorded a different history of it", by.domain);
-                    self.found.push((FindingKind::Fork, log.origin.clone(), what));
+                    let message = format!("{} has recorded a different history of it", by.domain);
+                    self.found.push((FindingKind::Fork, log.origin.clone(), message));
                 }
             }
         }
@@ -140,6 +152,7 @@ fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeR
         if version > chain.as_ref().map_or(0, |chain| chain.current().version().0 + 1) {
             return Err(missing_roster(version - 1));
         }
+
         match chain {
             Some(chain) if chain.by_digest(&roster_digest(&signed.body)).is_some() => {}
             Some(chain) => {

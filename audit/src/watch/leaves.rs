@@ -48,25 +48,33 @@ impl LogReader<'_> {
     pub(super) fn end_after(
         &self,
         position: u64,
-        missing: fn(LogId, u64) -> Prerequisite,
+        prerequisite: fn(LogId, u64) -> Prerequisite,
     ) -> IntakeResult<Option<u64>> {
         let log = self.listed.log;
-        let checkpoints = format!("logs/{log}/checkpoints/");
-        let sizes =
-            self.bundle.below(&checkpoints).filter_map(|path| path.strip_prefix(&checkpoints)?.parse::<u64>().ok());
+
+        // Checkpoint files are named by their tree size.
+        let checkpoint_prefix = format!("logs/{log}/checkpoints/");
+        let sizes = self
+            .bundle
+            .below(&checkpoint_prefix)
+            .filter_map(|path| path.strip_prefix(&checkpoint_prefix)?.parse::<u64>().ok());
         let Some(end) = sizes.max().filter(|end| *end > position) else { return Ok(None) };
         require(end <= self.listed.size.0, "a checkpoint lies beyond the end of the log")?;
-        let entries = format!("logs/{log}/tile/entries/");
-        let tiles = self.bundle.below(&entries).filter_map(|path| parse_number_path(path.strip_prefix(&entries)?));
-        let first = tiles.map(|(number, _)| number.saturating_mul(TILE_WIDTH)).min().unwrap_or(end);
-        if first > position {
-            let what = format!(
+
+        // An incremental bundle omits old leaves. If that leaves a gap, wait for the bundle that fills it.
+        let leaves_prefix = format!("logs/{log}/tile/entries/");
+        let tiles =
+            self.bundle.below(&leaves_prefix).filter_map(|path| parse_number_path(path.strip_prefix(&leaves_prefix)?));
+        let first_leaf = tiles.map(|(number, _)| number.saturating_mul(TILE_WIDTH)).min().unwrap_or(end);
+        if first_leaf > position {
+            let message = format!(
                 "an earlier bundle with leaves {position} to {} of {} is missing",
-                first - 1,
+                first_leaf - 1,
                 self.entry.origin
             );
-            return Err(IntakeError::Waiting(missing(log, first), what));
+            return Err(IntakeError::Waiting(prerequisite(log, first_leaf), message));
         }
+
         Ok(Some(end))
     }
 
@@ -80,8 +88,11 @@ impl LogReader<'_> {
         let width = TileId { level: 0, index: number }.width_in(self.listed.size);
         let leaves = decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?).map_err(invalid)?;
         require(leaves.len() as u64 == width, "a file has the wrong number of leaves")?;
-        let sidecar = self.bundle.read(&self.paths().sidecar(number, width))?;
-        let sidecar = sidecar.map(|bytes| Sidecar::decode(&bytes)).transpose().map_err(invalid)?.unwrap_or_default();
+        let sidecar = match self.bundle.read(&self.paths().sidecar(number, width))? {
+            Some(bytes) => Sidecar::decode(&bytes).map_err(invalid)?,
+            None => Sidecar::default(),
+        };
+
         let mut items = sidecar.items.into_iter().peekable();
         let entries = (0..=u8::MAX).zip(leaves).map(|(position, leaf)| {
             let item = items.next_if(|item| item.position == position);

@@ -16,7 +16,7 @@ use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
 use super::tree::{StoredTree, frontier_nodes};
 use crate::membership::{judge, log_entry};
 use crate::tiles::ReplayedTree;
-use crate::words::{chain, duration, when};
+use crate::words::{duration, format_error, when};
 
 /// How long after its time stamp a checkpoint may still be with the token, and so be absent from an honest export.
 const SIGNING_SECONDS_MAX: u64 = 300;
@@ -31,77 +31,104 @@ pub(super) fn check_newest(
     log: &mut WatchedLog,
     tree: &StoredTree,
     exported: Option<u64>,
-    found: &mut NewFindings,
+    findings: &mut NewFindings,
 ) -> IntakeResult<()> {
-    let evidence = format!("logs/{}/evidence/", reader.listed.log);
-    for path in reader.bundle.below(&evidence) {
-        let share: EvidenceShare = codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(invalid)?;
-        found.push((FindingKind::Fork, convicted(reader, &share).map_err(IntakeError::Invalid)?, FORK.to_owned()));
-    }
+    report_evidence_files(reader, findings)?;
+
     let size = reader.listed.size.0;
     let Some(signed) = reader.checkpoint(&reader.paths().checkpoint(), size)? else { return Ok(()) };
-    let reached = signed.timestamp.0.saturating_add(SIGNING_SECONDS_MAX).min(exported.unwrap_or(u64::MAX));
+
+    // Remember the largest signed size, and a time by which the hub must have stored that checkpoint.
+    let reached_by = signed.timestamp.0.saturating_add(SIGNING_SECONDS_MAX).min(exported.unwrap_or(u64::MAX));
     if size == log.largest.size {
-        log.largest.time = log.largest.time.min(reached);
+        log.largest.time = log.largest.time.min(reached_by);
     } else if size > log.largest.size && may_extend(reader, log, signed.timestamp.0) {
-        log.largest = SizeAt { size, time: reached };
+        log.largest = SizeAt { size, time: reached_by };
         log.newest = signed.timestamp.0;
     }
+
     // When a new generation replaces a log, the old one is rightly cut back.
     let is_current = reader.hub.current_log().is_some_and(|current| current.id == reader.listed.log);
-    if let Some(time) = exported.filter(|time| is_current && *time > log.exported.time) {
+    if is_current
+        && let Some(time) = exported
+        && time > log.exported.time
+    {
         log.exported = SizeAt { size, time };
     }
+
+    // A later export with fewer leaves means that the hub has dropped leaves that it had signed.
     if log.exported.size < log.largest.size && log.exported.time > log.largest.time {
-        let what = format!("its hub exported {} leaves after it had signed {}", log.exported.size, log.largest.size);
-        found.push((FindingKind::Rollback, reader.entry.origin.clone(), what));
+        let message = format!("its hub exported {} leaves after it had signed {}", log.exported.size, log.largest.size);
+        findings.push((FindingKind::Rollback, reader.entry.origin.clone(), message));
     }
+
     if size <= log.verified.size && tree.root_at(size)? != signed.checkpoint.root {
         return Err(IntakeError::Fork);
     }
     Ok(())
 }
 
-/// Verifies and stores the new leaves. After an error, `log` and `found` are unchanged.
+/// Verifies the fork evidence that the bundle stores beside the log, and reports each proven fork.
+fn report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFindings) -> IntakeResult<()> {
+    let prefix = format!("logs/{}/evidence/", reader.listed.log);
+    for path in reader.bundle.below(&prefix) {
+        let share: EvidenceShare = codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(invalid)?;
+        let origin = convicted(reader, &share).map_err(IntakeError::Invalid)?;
+        findings.push((FindingKind::Fork, origin, FORK.to_owned()));
+    }
+    Ok(())
+}
+
+/// Verifies and stores the new leaves. After an error, `log` and `findings` are unchanged.
 pub(super) fn extend(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
-    found: &mut NewFindings,
+    findings: &mut NewFindings,
 ) -> IntakeResult<()> {
-    let known = log.verified.size;
-    let Some(end) = reader.end_after(known, Prerequisite::Leaves)? else { return Ok(()) };
-    let signed = reader.checkpoint(&reader.paths().checkpoint_at(TreeSize(end)), end)?;
-    let Some(signed) = signed.filter(|signed| may_extend(reader, log, signed.timestamp.0)) else { return Ok(()) };
-    let mut next = log.clone();
-    let mut findings = NewFindings::new();
-    let mut size = known;
-    for entries in reader.entries(known..end) {
+    let known_size = log.verified.size;
+    let Some(end) = reader.end_after(known_size, Prerequisite::Leaves)? else { return Ok(()) };
+    let path = reader.paths().checkpoint_at(TreeSize(end));
+    let Some(signed) = reader.checkpoint(&path, end)? else { return Ok(()) };
+    if !may_extend(reader, log, signed.timestamp.0) {
+        return Ok(());
+    }
+
+    // The leaves are not authenticated until their root matches the checkpoint, so work on a copy of the state.
+    let mut updated_log = log.clone();
+    let mut pending_findings = NewFindings::new();
+    let mut size = known_size;
+    for entries in reader.entries(known_size..end) {
         let entries = entries?;
         tree.write(size, entries.iter().map(|(_, entry)| entry.leaf.hash()))?;
         size += entries.len() as u64;
+
         for (index, mut entry) in entries {
+            // Private records are checked separately.
             if !entry.leaf.kind.opening_is_public() {
                 entry.opening = None;
             }
             entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid)?;
-            read_public(reader, &mut next, index, &entry, &mut findings);
+            read_public(reader, &mut updated_log, index, &entry, &mut pending_findings);
         }
+
         // Heads of invented logs are never compared, so they would stay in the state for ever.
-        next.heads.retain(|id, _| log_entry(reader.chain, id).is_some());
+        updated_log.heads.retain(|id, _| log_entry(reader.chain, id).is_some());
     }
+
     if tree.root_at(end)? != signed.checkpoint.root {
         // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
         require(
-            root_in_bundle(reader, known, end)? == Some(signed.checkpoint.root),
+            root_in_bundle(reader, known_size, end)? == Some(signed.checkpoint.root),
             "the leaves do not match their checkpoint",
         )?;
         return Err(IntakeError::Fork);
     }
+
     tree.sync()?;
-    next.verified = SizeAt { size: end, time: signed.timestamp.0 };
-    *log = next;
-    found.append(&mut findings);
+    updated_log.verified = SizeAt { size: end, time: signed.timestamp.0 };
+    *log = updated_log;
+    findings.append(&mut pending_findings);
     Ok(())
 }
 
@@ -124,35 +151,40 @@ fn root_in_bundle(reader: &LogReader<'_>, known: u64, end: u64) -> IntakeResult<
     Ok(Some(frontier.root()))
 }
 
-fn read_public(reader: &LogReader<'_>, log: &mut WatchedLog, index: u64, entry: &Entry, found: &mut NewFindings) {
+/// Updates `log` with what anyone can see of one entry: its time, and its record if that is public.
+fn read_public(reader: &LogReader<'_>, log: &mut WatchedLog, index: u64, entry: &Entry, findings: &mut NewFindings) {
     const UNKNOWN: &str = "it has records of a later version; use a newer cresset-audit";
-    let mut report = |kind: FindingKind, what: String| found.push((kind, reader.entry.origin.clone(), what));
+    let mut report = |kind: FindingKind, message: String| findings.push((kind, reader.entry.origin.clone(), message));
+
     if let Some((from, until)) = log.silence.observe(&entry.leaf) {
-        let what = format!("it logged nothing from {} until {} ({})", when(from), when(until), duration(until - from));
-        report(FindingKind::PastSilence, what);
+        let message =
+            format!("it logged nothing from {} until {} ({})", when(from), when(until), duration(until - from));
+        report(FindingKind::PastSilence, message);
     }
+
     if log.is_closed {
         report(FindingKind::Invalid, "leaves follow the CLOSE of the log".to_owned());
     }
     if !entry.leaf.kind.is_known() {
         return report(FindingKind::NotReplayed, UNKNOWN.to_owned());
     }
+
     let Some(opening) = &entry.opening else { return };
     match PublicShare::decode(&entry.leaf, &reader.listed.log, &opening.share) {
         Ok(PublicShare::Heads(share)) => log.heads.extend(share.heads.iter().map(|head| (head.log, *head))),
         Ok(PublicShare::Close(_)) => log.is_closed = true,
         Ok(PublicShare::Evidence(share)) => match convicted(reader, &share) {
-            Ok(origin) => found.push((FindingKind::Fork, origin, FORK.to_owned())),
-            Err(why) => report(FindingKind::Invalid, format!("leaf {index}: {why}")),
+            Ok(origin) => findings.push((FindingKind::Fork, origin, FORK.to_owned())),
+            Err(reason) => report(FindingKind::Invalid, format!("leaf {index}: {reason}")),
         },
         Ok(_) => {}
         Err(ShareError::Codec(_, CodecError::UnknownContent)) => report(FindingKind::NotReplayed, UNKNOWN.to_owned()),
-        Err(error) => report(FindingKind::Invalid, format!("leaf {index}: {}", chain(&error))),
+        Err(error) => report(FindingKind::Invalid, format!("leaf {index}: {}", format_error(&error))),
     }
 }
 
 /// Verifies fork evidence, and returns the origin of the forked log.
 fn convicted(reader: &LogReader<'_>, share: &EvidenceShare) -> Result<String, String> {
-    judge(reader.chain, share).map_err(|why| format!("invalid fork evidence: {why}"))?;
+    judge(reader.chain, share).map_err(|reason| format!("invalid fork evidence: {reason}"))?;
     Ok(log_entry(reader.chain, &share.log).map_or_else(|| share.log.to_string(), |(_, log)| log.origin.clone()))
 }

@@ -144,10 +144,12 @@ impl WatchState {
         if new.kind == FindingKind::Invalid {
             self.findings.retain(|old| old.kind != new.kind || old.subject != new.subject || old.what != new.what);
         }
+
         let alike = || self.findings.iter().enumerate().filter(|(_, old)| old.kind == new.kind);
         if alike().any(|(_, old)| old.subject == new.subject && old.what == new.what) {
             return;
         }
+
         let oldest = alike().nth_back(FINDINGS_MAX - 1).map(|(position, _)| position);
         if let Some(position) = oldest {
             self.findings.remove(position);

@@ -8,7 +8,8 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
 
-use super::state::{FindingKind, WatchState};
+use super::logs::NewFindings;
+use super::state::{FindingKind, WatchState, WatchedLog};
 use crate::demand::QuorumFraction;
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
@@ -36,6 +37,17 @@ pub struct WatchLimits {
     pub max_age: u64,
     /// Findings that were made before this time have been dealt with, and are left out.
     pub since: Option<UnixSeconds>,
+}
+
+impl WatchLimits {
+    fn is_overdue(&self, last_export: u64) -> bool {
+        self.now.0.saturating_sub(last_export) > self.max_age
+    }
+
+    /// Whether a hub became overdue before `since`. It has then been dealt with, like a stored finding.
+    fn is_dismissed(&self, last_export: u64) -> bool {
+        self.since.is_some_and(|since| last_export.saturating_add(self.max_age) < since.0)
+    }
 }
 
 /// What a watcher has found, and how far it has verified each log.
@@ -69,22 +81,36 @@ struct LogStatus {
 }
 
 impl WatchStatus {
+    /// Builds the status from the stored findings and the present conditions. The worst of them gives the verdict.
     pub(super) fn of(state: &WatchState, chain: Option<&RosterChain>, limits: &WatchLimits) -> Self {
         let roster = chain.map(RosterChain::effective);
-        let current = conditions(state, roster.as_deref(), limits).into_iter();
-        let mut all: Vec<_> = current.map(|(kind, subject, what)| (kind, subject, what, None)).collect();
-        let stored = state.findings.iter().filter(|finding| limits.since.is_none_or(|since| since.0 <= finding.time));
-        all.extend(
-            stored.map(|finding| (finding.kind, finding.subject.clone(), finding.what.clone(), Some(finding.time))),
-        );
+
+        // Only stored findings have a time. Those before `since` have been dealt with.
+        let mut unsorted = Vec::new();
+        for (kind, subject, message) in conditions(state, roster.as_deref(), limits) {
+            unsorted.push((kind, subject, message, None));
+        }
+        for finding in &state.findings {
+            if limits.since.is_none_or(|since| since.0 <= finding.time) {
+                unsorted.push((finding.kind, finding.subject.clone(), finding.what.clone(), Some(finding.time)));
+            }
+        }
+
+        // `KINDS` is ordered worst first, and so are the findings.
         let mut findings = Vec::new();
         let mut worst: Option<Verdict> = None;
         for (kind, name, verdict) in KINDS {
-            for (_, subject, what, found) in all.iter().filter(|(of, ..)| *of == kind) {
-                findings.push(FindingStatus { kind: name, subject: plain(subject), what: plain(what), found: *found });
+            for (_, subject, message, found) in unsorted.iter().filter(|(other_kind, ..)| *other_kind == kind) {
+                findings.push(FindingStatus {
+                    kind: name,
+                    subject: plain(subject),
+                    what: plain(message),
+                    found: *found,
+                });
                 worst = worst.max(verdict);
             }
         }
+
         Self {
             format: "cresset-audit-watch/1",
             verdict: worst.map_or("CONSISTENT", Verdict::name),
@@ -107,14 +133,19 @@ impl WatchStatus {
             self.verdict,
             count(self.findings.len() as u64, "finding")
         );
-        for finding in self.findings.iter().filter(|finding| earlier.is_none_or(|old| !old.findings.contains(finding)))
-        {
+
+        for finding in &self.findings {
+            if earlier.is_some_and(|earlier| earlier.findings.contains(finding)) {
+                continue;
+            }
             let found = finding.found.map(|time| format!(" [found {}]", when(time))).unwrap_or_default();
             text += &format!("  {} {}: {}{found}\n", finding.kind.to_uppercase(), finding.subject, finding.what);
         }
-        for LogStatus { origin, size, confirmed_size, releases, newest } in
-            self.logs.iter().filter(|_| earlier.is_none())
-        {
+        if earlier.is_some() {
+            return text;
+        }
+
+        for LogStatus { origin, size, confirmed_size, releases, newest } in &self.logs {
             let releases = count(*releases, "release");
             text += &format!(
                 "{origin}: {size} leaves, {confirmed_size} confirmed, {releases} checked, signed {}\n",
@@ -126,13 +157,16 @@ impl WatchStatus {
 
     /// The status in the text format of Prometheus. The roster's rules keep the label values free of special characters.
     pub fn to_metrics(&self, now: UnixSeconds) -> String {
+        // A sample is the part of a line after the metric's name: labels and value.
         let by_log = |value: fn(&LogStatus) -> u64| -> Vec<String> {
             self.logs.iter().map(|log| format!("{{log=\"{}\"}} {}", log.origin, value(log))).collect()
         };
         let findings = KINDS.map(|(_, kind, _)| {
-            format!("{{kind=\"{kind}\"}} {}", self.findings.iter().filter(|finding| finding.kind == kind).count())
+            let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
+            format!("{{kind=\"{kind}\"}} {total}")
         });
         let exports: Vec<String> = self.exports.iter().map(|(hub, time)| format!("{{hub=\"{hub}\"}} {time}")).collect();
+
         let gauges = [
             ("scan_timestamp_seconds", "When the watcher last looked for bundles.", vec![format!(" {}", now.0)]),
             ("findings", "Findings by kind.", findings.to_vec()),
@@ -146,73 +180,91 @@ impl WatchStatus {
             ),
             ("releases", "Releases whose decisions were checked.", by_log(|log| log.releases)),
         ];
+
         let mut text = String::new();
         for (name, help, samples) in gauges {
             text += &format!("# HELP cresset_audit_{name} {help}\n# TYPE cresset_audit_{name} gauge\n");
-            text.extend(samples.iter().map(|sample| format!("cresset_audit_{name}{sample}\n")));
+            for sample in samples {
+                text += &format!("cresset_audit_{name}{sample}\n");
+            }
         }
         text
     }
 }
 
-/// The findings that describe the present.
-fn conditions(
-    state: &WatchState,
-    roster: Option<&VerifiedRoster>,
-    limits: &WatchLimits,
-) -> Vec<(FindingKind, String, String)> {
-    let files = state.files.iter();
-    let mut found: Vec<_> =
-        files.filter_map(|(name, file)| Some((FindingKind::Waiting, name.clone(), file.problem.clone()?))).collect();
-    let is_overdue = |time: u64| limits.now.0.saturating_sub(time) > limits.max_age;
-    let latest = state.exports.values().copied().max();
-    if latest.is_none_or(is_overdue) {
-        found.push((
-            FindingKind::Overdue,
-            "all hubs".to_owned(),
-            "no recent signed bundle has been verified".to_owned(),
-        ));
+/// Returns the findings that describe the present, and end with their cause.
+fn conditions(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &WatchLimits) -> NewFindings {
+    let mut findings = Vec::new();
+    for (name, file) in &state.files {
+        if let Some(problem) = &file.problem {
+            findings.push((FindingKind::Waiting, name.clone(), problem.clone()));
+        }
     }
-    let Some(roster) = roster else { return found };
+
+    let latest_export = state.exports.values().copied().max();
+    if latest_export.is_none_or(|time| limits.is_overdue(time)) {
+        let message = "no recent signed bundle has been verified".to_owned();
+        findings.push((FindingKind::Overdue, "all hubs".to_owned(), message));
+    }
+
+    let Some(roster) = roster else { return findings };
     if roster.body().expires <= limits.now {
-        let what = format!("version {} expired at {}", roster.version(), when(roster.body().expires.0));
-        found.push((FindingKind::ExpiredRoster, "roster".to_owned(), what));
+        let message = format!("version {} expired at {}", roster.version(), when(roster.body().expires.0));
+        findings.push((FindingKind::ExpiredRoster, "roster".to_owned(), message));
     }
+
     for hub in roster.active_hubs() {
         let Some(entry) = hub.current_log() else { continue };
         let log = state.logs.get(&entry.id).filter(|log| log.largest.size > 0);
         if log.is_some_and(|log| log.is_closed) {
             continue;
         }
-        let exported = state.exports.get(&hub.domain).copied();
-        // A hub that stopped exporting before `since` has been dealt with, like a stored finding.
-        let is_open = |time: u64| limits.since.is_none_or(|since| since.0 <= time.saturating_add(limits.max_age));
-        if let Some(time) = exported.filter(|time| is_overdue(*time) && is_open(*time)) {
-            found.push((FindingKind::Overdue, hub.domain.clone(), format!("its newest bundle is from {}", when(time))));
-        }
-        let newest = log.map_or(roster.body().issued.0, |log| log.newest);
-        if latest.unwrap_or(0).saturating_sub(newest) > STALE_SECONDS {
-            found.push((
-                FindingKind::Silent,
-                entry.origin.clone(),
-                format!("no bundle has a checkpoint after {}", when(newest)),
+
+        if let Some(&time) = state.exports.get(&hub.domain)
+            && limits.is_overdue(time)
+            && !limits.is_dismissed(time)
+        {
+            findings.push((
+                FindingKind::Overdue,
+                hub.domain.clone(),
+                format!("its newest bundle is from {}", when(time)),
             ));
-        } else if newest.saturating_sub(limits.now.0) > STALE_SECONDS {
-            let what = format!("its newest checkpoint is dated in the future, {}; check the hub's clock", when(newest));
-            found.push((FindingKind::Silent, entry.origin.clone(), what));
         }
-        if let Some(log) = log.filter(|log| log.verified.size < log.largest.size) {
-            let what = format!("{} leaves are signed, and {} are verified", log.largest.size, log.verified.size);
-            found.push((FindingKind::Waiting, entry.origin.clone(), what));
-        } else if let Some(log) = log.filter(|log| log.private.size < log.exported.size) {
-            let what = format!("its hub's bundles lack the private records from leaf {} on", log.private.size);
-            found.push((FindingKind::Waiting, entry.origin.clone(), what));
-        } else if let Some(first) = log.and_then(|log| log.private.unopened.first()) {
-            let what = format!("its hub's bundles lack the private record of leaf {first}");
-            found.push((FindingKind::Waiting, entry.origin.clone(), what));
+
+        // A log that no bundle has shown yet counts as silent since the roster was issued.
+        let newest_checkpoint = log.map_or(roster.body().issued.0, |log| log.newest);
+        if let Some(message) = describe_silence(newest_checkpoint, latest_export.unwrap_or(0), limits.now) {
+            findings.push((FindingKind::Silent, entry.origin.clone(), message));
+        }
+        if let Some(message) = log.and_then(describe_backlog) {
+            findings.push((FindingKind::Waiting, entry.origin.clone(), message));
         }
     }
-    found
+    findings
+}
+
+/// Says why a log's newest checkpoint does not show that its hub is running, if it does not.
+fn describe_silence(newest: u64, latest_export: u64, now: UnixSeconds) -> Option<String> {
+    if latest_export.saturating_sub(newest) > STALE_SECONDS {
+        Some(format!("no bundle has a checkpoint after {}", when(newest)))
+    } else if newest.saturating_sub(now.0) > STALE_SECONDS {
+        Some(format!("its newest checkpoint is dated in the future, {}; check the hub's clock", when(newest)))
+    } else {
+        None
+    }
+}
+
+/// Says which leaves or private records of a log are known to exist, but are not verified yet.
+fn describe_backlog(log: &WatchedLog) -> Option<String> {
+    if log.verified.size < log.largest.size {
+        return Some(format!("{} leaves are signed, and {} are verified", log.largest.size, log.verified.size));
+    }
+    if log.private.size < log.exported.size {
+        return Some(format!("its hub's bundles lack the private records from leaf {} on", log.private.size));
+    }
+
+    let first = log.private.unopened.first()?;
+    Some(format!("its hub's bundles lack the private record of leaf {first}"))
 }
 
 fn logs(state: &WatchState, roster: &VerifiedRoster) -> Vec<LogStatus> {

@@ -36,9 +36,11 @@ impl Watcher {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let lock = File::create(directory.join("lock"))?;
         lock.try_lock().context("another watcher is using it")?;
+
         let chain = read_if_present(&directory.join(ROSTER_FILE))?.map(|bytes| chain_of_file(&bytes, &consortium));
         let chain =
             chain.transpose().map_err(anyhow::Error::msg).context("its rosters are not those of this consortium")?;
+
         let state = read_if_present(&directory.join(STATE_FILE))?.map(|bytes| minicbor::decode::<WatchState>(&bytes));
         let state = state.transpose().context("its state is damaged; restore it from a backup")?.unwrap_or_default();
         Ok(Self { consortium, directory: directory.to_owned(), chain, state, _lock: lock })
@@ -65,17 +67,20 @@ impl Watcher {
         WatchStatus::of(&self.state, self.chain.as_ref(), limits)
     }
 
+    /// Verifies each file that is new, has changed or has stopped waiting, and saves the state after each pass.
     fn verify(&mut self, files: &BundleFiles, now: u64) -> io::Result<()> {
+        // Forget files that are gone or have changed.
         self.state.files.retain(|name, seen| files.get(name).is_some_and(|(_, stamp)| *stamp == seen.stamp));
-        let mut has_read = true;
-        // A file can fill the gap before one that was read earlier.
-        while std::mem::take(&mut has_read) {
-            let rosters = self.rosters();
+
+        // A file can fill the gap before one that was read earlier, so repeat until a pass reads nothing.
+        loop {
+            let mut has_read = false;
+            let rosters_before = self.rosters();
             for (name, (path, stamp)) in files {
-                let seen = self.state.files.get(name);
-                if seen.is_some_and(|seen| !seen.waits_for.iter().any(|needed| self.has(*needed, now))) {
+                if !self.should_read(name, now) {
                     continue;
                 }
+
                 let intake = Intake {
                     consortium: self.consortium,
                     directory: &self.directory,
@@ -88,17 +93,24 @@ impl Watcher {
                 intake.run(&mut self.chain)?;
                 has_read = true;
             }
-            if let Some(chain) = self.chain.as_ref().filter(|_| self.rosters() != rosters) {
+
+            if let Some(chain) = &self.chain
+                && self.rosters() != rosters_before
+            {
                 replace_file(&self.directory.join(ROSTER_FILE), &chain.to_file().to_bytes())?;
             }
-            if has_read {
-                replace_file(
-                    &self.directory.join(STATE_FILE),
-                    &minicbor::to_vec(&self.state).map_err(io::Error::other)?,
-                )?;
+            if !has_read {
+                return Ok(());
             }
+            let state = minicbor::to_vec(&self.state).map_err(io::Error::other)?;
+            replace_file(&self.directory.join(STATE_FILE), &state)?;
         }
-        Ok(())
+    }
+
+    /// Whether a file is new, or something that it waited for has arrived.
+    fn should_read(&self, name: &str, now: u64) -> bool {
+        let Some(seen) = self.state.files.get(name) else { return true };
+        seen.waits_for.iter().any(|prerequisite| self.has(*prerequisite, now))
     }
 
     fn has(&self, prerequisite: Prerequisite, now: u64) -> bool {

@@ -121,7 +121,8 @@ impl Bridge {
         draft.add_rosters(self.north.story.consortium.chain().iter().cloned()).unwrap();
         let view = logged(&self.north.story.logs[shared.sender], shared.views[0].0.index.0);
         let share = PublishShare::from_bytes(&view.opening.share).unwrap();
-        draft.add_object(share, b"a view".to_vec(), Some(view).filter(|_| shared.sender != BRIDGE)).unwrap();
+        let origin = if shared.sender == BRIDGE { None } else { Some(view) };
+        draft.add_object(share, b"a view".to_vec(), origin).unwrap();
         draft
     }
 

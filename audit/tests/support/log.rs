@@ -255,7 +255,7 @@ impl Log {
 
     fn shown(&self, index: u64, item: &SidecarItem, own: bool) -> Option<SidecarItem> {
         let public = self.leaves[index as usize].kind.opening_is_public();
-        let opening = item.opening.clone().filter(|_| own || public);
+        let opening = if own || public { item.opening.clone() } else { None };
         (item.header.is_some() || opening.is_some()).then(|| SidecarItem { opening, ..item.clone() })
     }
 

@@ -45,7 +45,10 @@ pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
     let is_comparable = arguments
         .split(' ')
         .all(|word| !["--html", "--report", "--require", "--policy", "--partner-bundle"].contains(&word));
-    let Some(mut command) = python("cresset_verify").filter(|_| is_comparable) else { return };
+    let Some(mut command) = python("cresset_verify") else { return };
+    if !is_comparable {
+        return;
+    }
     let output = command.current_dir(directory).args(arguments.split(' ')).output().unwrap();
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(exit_code), "the verifiers disagree on `{arguments}`:\n{said}");

@@ -1,0 +1,164 @@
+//! Authenticates private records against their leaves, and accounts for those that the bundle does not reveal.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::LeafIndex;
+use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
+use cresset_protocol::log::bundle::LogPaths;
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::record::{AuditPart, Opening};
+
+use super::{IndexedLeaf, RecordChecker};
+use crate::bundle::{AUDIT_FRAME_BYTES, BundleReadError};
+use crate::signature::VerifiedBundleSignature;
+use crate::tiles::TreeBuilder;
+use crate::verdict::Verdict;
+use crate::words::format_error;
+
+impl RecordChecker<'_, '_> {
+    /// Verifies that `opening` is the private record that the leaf commits to, and then checks its content.
+    ///
+    /// Returns the record's kind, or `None` if the record is unknown or does not belong to the leaf.
+    pub(super) fn private(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        opening: &Opening,
+        tree: &TreeBuilder<'_>,
+    ) -> Result<Option<RecordKind>, BundleReadError> {
+        if !self.own {
+            self.invalid(current, "unexpected private opening for another hub's log");
+            return Ok(None);
+        }
+        if let Err(error) = opening.check(&self.cx.consortium, &self.log, current.leaf) {
+            self.invalid(current, format_error(&error));
+            return Ok(None);
+        }
+
+        // A record from a newer version cannot be interpreted, but its audit part must still match.
+        let kind = RecordKind::of_share(&opening.share);
+        if kind.is_none() || !current.leaf.kind.is_known() {
+            if let Err(fault) = self.audit_part(current, opening)? {
+                self.invalid(current, fault);
+            } else if current.leaf.kind.is_known() {
+                self.unknown(current, "the kind of its record");
+            }
+            return Ok(None);
+        }
+
+        let Some(kind) = kind.filter(|kind| kind.rule(current.leaf.kind).is_some()) else {
+            self.invalid(current, format!("this kind of record is not allowed in a {} leaf", current.leaf.kind));
+            return Ok(None);
+        };
+        *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
+
+        match self.audit_part(current, opening)? {
+            Ok(part) => {
+                let audit = part.as_ref().map(|part| part.audit.as_slice());
+                self.check_private_record(current, kind, opening, audit, tree);
+            }
+            Err(fault) => self.invalid(current, fault),
+        }
+        Ok(Some(kind))
+    }
+
+    /// Passes an authenticated private record to the check for its kind. `audit` is its auditor-only part.
+    fn check_private_record(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        kind: RecordKind,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+        tree: &TreeBuilder<'_>,
+    ) {
+        // A RELEASE is directly followed by its key grants and views. Any other record ends that run.
+        if !matches!(kind, RecordKind::Publish | RecordKind::KeyGrant) {
+            self.current_release = None;
+        }
+
+        match kind {
+            RecordKind::Publish => self.publish(current, opening, audit),
+            RecordKind::Release => self.release(current, opening, audit, tree),
+            RecordKind::KeyGrant => self.key_grant(current, opening),
+            RecordKind::Withdraw => self.withdraw(current, opening, audit, tree),
+            RecordKind::Slot => self.slot(current, opening, audit),
+            RecordKind::AlertAck => self.out.alerts.note_step(current.index, current.leaf.time.0, &opening.share),
+            RecordKind::Transfer => self.transfer(current, opening, audit),
+            RecordKind::Fetch => self.fetch(current, opening),
+            _ => {}
+        }
+
+        // The handlers for Publish, Release and Slot records report a missing auditor-only part themselves.
+        if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
+            let fault = format!("the audit part of this {kind:?} record is not shown");
+            self.not_shown(current.index, &fault);
+        }
+    }
+
+    /// Reads and verifies a record's auditor-only part, if the bundle has it. The inner error says why it is
+    /// invalid.
+    pub(super) fn audit_part(
+        &self,
+        current: &IndexedLeaf<'_>,
+        opening: &Opening,
+    ) -> Result<Result<Option<AuditPart>, String>, BundleReadError> {
+        let path = LogPaths(self.log).audit(LeafIndex(current.index));
+        let Some(bytes) = self.bundle.read(&path)? else { return Ok(Ok(None)) };
+        let part: Result<AuditPart, _> = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES);
+        Ok(part.map_err(|e| format_error(&e)).and_then(|part| {
+            part.check(opening).map_err(|e| format_error(&e))?;
+            Ok(Some(part))
+        }))
+    }
+
+    /// Accounts for a leaf whose record the bundle does not reveal.
+    pub(super) fn record_absent_opening(&mut self, current: &IndexedLeaf<'_>) {
+        if self.out.selection.excuses(current.index) {
+            self.out.counts.openings_out_of_scope += 1;
+        } else {
+            self.openings.note_missing(current.index);
+        }
+        self.unopened_view(current);
+
+        // An audit part can be verified only against its opening.
+        if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(current.index))).is_some()
+        {
+            let message = "audit part has no commitment opening";
+            self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, message);
+        }
+    }
+
+    /// Counts the private records that the bundle lacks, and reports them if it should contain them.
+    pub(super) fn account_for_openings(&mut self) {
+        let absent = self.openings.account();
+        self.out.counts.erased = absent.erased;
+        self.out.unopened_count = absent.missing + absent.erased + self.out.counts.openings_out_of_scope;
+        self.out.unopened = absent.ranges;
+        if !self.shown {
+            return;
+        }
+
+        self.out.counts.openings_missing = absent.missing;
+        if absent.missing > 0 {
+            let message = format!(
+                "{} private openings are neither shown nor erased: leaves {}",
+                absent.missing, self.out.unopened
+            );
+            self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
+
+            // The bundle's signature says whether the hub limited the export on purpose.
+            let signature = self.cx.signatures.get(&self.bundle.digest());
+            if let Some(options) = signature.and_then(VerifiedBundleSignature::scope_options) {
+                let message = format!(
+                    "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
+                );
+                self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
+            }
+        }
+
+        // Erasure excuses only views. Otherwise a hub could hide a decision by erasing it.
+        for index in absent.unexcused {
+            let message = "its opening was erased, and it is not a view of a RELEASE in the bundle: the decision, key \
+                        grant, withdrawal or receipts in it cannot be replayed";
+            self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
+        }
+    }
+}
