@@ -10,15 +10,16 @@ mod tests;
 use serde_json::{Value, json};
 
 use super::fields::integer;
-use super::{Fields, is_true, members_mut, moment};
+use super::{Fields, is_true, members_mut};
 use crate::formats::misp::types::{default_category, is_category};
+use crate::values::timestamps;
 use schema::{FieldRule, RecordSchema};
 
 /// Field of an element that holds its replaced values by key.
 pub(super) const ORIGINAL: &str = "x_original";
 
 pub(super) fn conform(event: &mut Fields) {
-    let timestamp = event.get("timestamp").and_then(moment::timestamp).unwrap_or_default();
+    let timestamp = event.get("timestamp").and_then(timestamps::timestamp).unwrap_or_default();
     repair(event, RecordSchema::Event, timestamp);
     // Deleting an object deletes its attributes, as in MISP. Every reader then has one flag to look at.
     for object in members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))) {
@@ -178,18 +179,18 @@ fn check(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
         },
 
         // Times.
-        FieldRule::Timestamp => match moment::timestamp(value) {
+        FieldRule::Timestamp => match timestamps::timestamp(value) {
             Some(seconds) => FieldRepair::respell(value, seconds.to_string()),
             None => FieldRepair::replace_with(&timestamp.to_string()),
         },
         FieldRule::Date => match text.and_then(|text| text.get(..10)) {
-            Some(day) if moment::is_iso(day) => FieldRepair::respell(value, day.to_owned()),
-            _ => FieldRepair::replace_with(&moment::date_of(timestamp)),
+            Some(day) if timestamps::is_iso(day) => FieldRepair::respell(value, day.to_owned()),
+            _ => FieldRepair::replace_with(&timestamps::date_of(timestamp)),
         },
-        FieldRule::Seen if text.is_some_and(moment::is_iso) => Valid,
-        FieldRule::Seen => Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
-        FieldRule::LocalTime if text.is_some_and(moment::is_local_time) => Valid,
-        FieldRule::LocalTime => Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into())),
+        FieldRule::Seen if text.is_some_and(timestamps::is_iso) => Valid,
+        FieldRule::Seen => Replaced(Some(timestamps::timestamp(value).map(timestamps::iso).into())),
+        FieldRule::LocalTime if text.is_some_and(timestamps::is_local_time) => Valid,
+        FieldRule::LocalTime => Replaced(timestamps::timestamp(value).map(|time| timestamps::local_time(time).into())),
 
         // Nested records are repaired field by field.
         FieldRule::List(_) | FieldRule::One(_) => Valid,
@@ -203,7 +204,7 @@ fn repair_type(attribute: &mut Fields) {
     let has_category = is_category(text("category"));
 
     let is_usable =
-        |name: &str| default_category(name).is_some() && (name != "datetime" || moment::is_iso(text("value")));
+        |name: &str| default_category(name).is_some() && (name != "datetime" || timestamps::is_iso(text("value")));
     let replacement = (!is_usable(stated)).then(|| {
         let spellings = [stated.trim().to_lowercase(), stated.trim().to_uppercase()];
         spellings.into_iter().find(|name| is_usable(name)).unwrap_or_else(|| "other".to_owned())

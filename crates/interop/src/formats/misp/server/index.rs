@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::{ElementKind, Fields, ServedEvent, members, moment, portable_uuid, text};
+use super::{ElementKind, Fields, ServedEvent, members, portable_uuid, text};
+use crate::values::timestamps;
 
 /// An event without its content, as `events/index` lists it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -112,7 +113,7 @@ impl IndexEntry {
         let fields = [
             ("uuid", uuid.hyphenated().into()),
             ("id", id.to_string().into()),
-            ("timestamp", moment::in_seconds(version.0).to_string().into()),
+            ("timestamp", timestamps::in_seconds(version.0).to_string().into()),
             ("Orgc", json!({ "uuid": creator.hyphenated() })),
         ];
         Self { event: fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(), ..Self::default() }

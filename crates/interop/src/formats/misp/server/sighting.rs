@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use super::element::append;
 use super::fields::uuid_of;
 use super::tree::plain;
-use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, moment, number_of};
+use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, number_of};
 use crate::formats::sightings::{Sighting, SightingKind};
+use crate::values::timestamps;
 
 /// Maximum length of a source, as in MISP's database.
 const SOURCE_CHARS_MAX: usize = 255;
@@ -82,11 +83,11 @@ fn read_time(request: &Fields, now: u64) -> Option<u64> {
     let date = read_trimmed(request, "date");
     let time = read_trimmed(request, "time");
     if !date.is_empty() && !time.is_empty() {
-        return moment::day_and_time(&date, &time);
+        return timestamps::day_and_time(&date, &time);
     }
 
     match request.get("timestamp") {
-        Some(timestamp) if !timestamp.is_null() => moment::seconds(timestamp, now),
+        Some(timestamp) if !timestamp.is_null() => timestamps::seconds(timestamp, now),
         _ => Some(now),
     }
 }

@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::RestSearchScope;
 use super::parameters::given;
 use crate::formats::misp::server::terms::CriteriaError;
-use crate::formats::misp::server::{Fields, is_true, moment};
+use crate::formats::misp::server::{Fields, is_true};
+use crate::values::timestamps;
 
 const EVENT_FIELDS: [&str; 12] = [
     "id",
@@ -87,7 +88,7 @@ impl ResultOrder {
         let directed = |field: &SortField| {
             let scalar = match (field.is_of_event, field.name) {
                 (true, "uuid") => SortValue::Text(uuid.hyphenated()),
-                (true, "timestamp") => SortValue::Number(moment::in_seconds(version.0)),
+                (true, "timestamp") => SortValue::Number(timestamps::in_seconds(version.0)),
                 (true, "publish_timestamp") => SortValue::Number(stored.0),
                 _ => return None,
             };

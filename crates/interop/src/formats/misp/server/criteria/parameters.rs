@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
+use crate::formats::misp::server::Fields;
 use crate::formats::misp::server::terms::{CriteriaError, FilterTerms, MatchMode};
-use crate::formats::misp::server::{Fields, moment};
+use crate::values::timestamps;
 
 const FILTERS: [&str; 50] = [
     "all",
@@ -189,7 +190,7 @@ impl TimeFilter {
         let mut span = Self::default();
         for (name, value) in names.iter().filter_map(|name| given(query, &[name])) {
             let moment =
-                |value: &Value| moment::seconds(value, now).ok_or_else(|| CriteriaError::Time(name.to_owned()));
+                |value: &Value| timestamps::seconds(value, now).ok_or_else(|| CriteriaError::Time(name.to_owned()));
             span = span.and(match list(value).as_slice() {
                 [one] => Self { from: Some(moment(one)?), to: None },
                 [one, other] => {
@@ -229,7 +230,7 @@ impl TimeFilter {
 
     /// Whether a time field is in the range. A missing time matches only an unbounded range.
     pub(super) fn holds_field(&self, element: &Fields, key: &str) -> bool {
-        self.is_open() || element.get(key).and_then(moment::timestamp).is_some_and(|seconds| self.holds(seconds))
+        self.is_open() || element.get(key).and_then(timestamps::timestamp).is_some_and(|seconds| self.holds(seconds))
     }
 }
 

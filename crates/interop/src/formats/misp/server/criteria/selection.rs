@@ -6,9 +6,10 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use super::SearchCriteria;
+use crate::formats::misp::server::ElementKind;
 use crate::formats::misp::server::event_name::EventName;
 use crate::formats::misp::server::terms::FilterTerms;
-use crate::formats::misp::server::{ElementKind, moment};
+use crate::values::timestamps;
 
 /// Conditions that every result of a search meets. An event that meets them is only a candidate: [`SearchCriteria`] decides.
 ///
@@ -117,7 +118,7 @@ impl SearchCriteria {
     pub fn accept_published(&self, version: ObjectVersion, stored: UnixSeconds) -> bool {
         let event = &self.event;
         event.published.is_none_or(|flag| flag.accepts(true))
-            && event.timestamp.holds(moment::in_seconds(version.0))
+            && event.timestamp.holds(timestamps::in_seconds(version.0))
             && event.publish_timestamp.holds(stored.0)
     }
 
