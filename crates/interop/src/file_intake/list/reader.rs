@@ -1,4 +1,6 @@
-//! Reads a text or sheet line by line, as table rows or as standalone lines.
+//! Reads a text or sheet line by line, as standalone lines or as rows of [`tables`].
+
+mod tables;
 
 use std::collections::BTreeSet;
 
@@ -12,11 +14,11 @@ use super::layout::LineOutcome;
 use super::line::{self, is_comment, without_bullet};
 use super::neighbours::TextKind;
 use super::prose::{self, key_and_value};
-use super::record::{Record, Separator, is_decoration};
+use super::record::{Separator, is_decoration};
 use super::report::NoteKind;
-use super::row_reader::{TableRow, parse_victims};
+use super::row_reader::parse_victims;
 use super::section::{self, SectionContext};
-use super::table::{Header, Table};
+use super::table::Table;
 use super::text_line::{PHRASE_WORDS_MAX, TextLine};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
@@ -186,185 +188,6 @@ impl<'c> ListReader<'c> {
                 hint
             }
             _ => self.section.hint(),
-        }
-    }
-
-    fn is_row(&self, cursor: LineCursor<'_>) -> bool {
-        let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
-        if !table.separator.divides(line) {
-            // A line without separators is still a row if it continues a CSV table with a header, and starts with a value or quote.
-            let begins_with_value = || !cell::leading(cursor.line, TypeHint::Any).entries.is_empty();
-            let is_csv = matches!(table.separator, Separator::Character(_));
-            return is_csv
-                && table.has_header()
-                && !self.is_interrupted
-                && (line.starts_with('"') || begins_with_value());
-        }
-
-        let is_strict =
-            self.is_interrupted || table.separator == Separator::Spaces && !table.has(ColumnMeaning::Victim);
-        let fits = || {
-            let cells = table.separator.split(line);
-            // Read as a plain line, a row would have its unknown columns in the comment.
-            let is_short_row = table.has_header() && matches!(table.separator, Separator::Character(_));
-            cells.len() == table.columns.len() || is_short_row && cells.iter().any(|cell| cell::is_values(cell))
-        };
-        !is_strict || fits()
-    }
-
-    /// Reads a row of the current table, and returns the number of lines that it takes.
-    fn row(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
-        let Some(table) = &mut self.table else { return Ok(1) };
-        let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
-        let parsed = table.row(&record.cells, &self.section);
-
-        // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
-        let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
-        let has_only_names =
-            parsed.row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
-        let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
-        let is_fresh = self.previous != PreviousLine::Row;
-        if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
-            return Ok(1);
-        }
-
-        // Do not mistake a heading or footer for an entry in a column of names.
-        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
-        let is_text = || !ListLabels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
-        let is_heading = has_only_names && filled.len() == 1 && is_text();
-
-        if !parsed.row.entries.is_empty() && !is_heading {
-            self.add_table_row(cursor, &record, parsed)?;
-        } else if let [title] = filled.as_slice()
-            && (parsed.unread.is_none() || is_heading || !title.contains('.'))
-        {
-            // A lone cell is read like a line outside the table, but does not end the table.
-            let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
-            let signs = if is_plain_prose { cursor.signs } else { signs };
-            self.text(LineCursor { line: title, signs, ..cursor })?;
-            self.is_interrupted = false;
-        } else {
-            self.read_row_without_values(cursor, &record, &parsed, signs);
-        }
-        Ok(record.lines)
-    }
-
-    /// Reads a row that has a type but no value, heads a section of victims, or is not understood.
-    fn read_row_without_values(
-        &mut self,
-        cursor: LineCursor<'_>,
-        record: &Record,
-        parsed: &TableRow,
-        signs: RestrictionSigns,
-    ) {
-        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
-        if parsed.unread.is_none() && record.cells.first().is_some_and(|cell| TypeHint::of_type(cell).is_some()) {
-            self.heading(cursor, signs, LabelScope::Open, self.outcome_of_text(cursor.line, signs));
-        } else if let Some(title) = filled.first()
-            && signs::names_victim(title)
-        {
-            self.section.title(title);
-            self.heading(cursor, signs, LabelScope::Section, self.outcome_of_text(cursor.line, signs));
-        } else {
-            self.other_lines += 1;
-            self.heading(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
-        }
-
-        // Only the row's first line was reported, so also show the cells that go on in further lines.
-        if filled.len() > 1 {
-            let line = self.event.report.at(cursor.number);
-            for cell in filled.iter().filter(|cell| cell.contains('\n')) {
-                self.event.report.unread_cell(line, cell);
-            }
-        }
-    }
-
-    /// Adds the values of a table row to the event, and reports a cell that was left out.
-    fn add_table_row(&mut self, cursor: LineCursor<'_>, record: &Record, parsed: TableRow) -> Result<(), IntakeError> {
-        let TableRow { mut row, unread } = parsed;
-        let line = self.event.report.at(cursor.number);
-        if let Some(cell) = unread {
-            let what = "has a cell that is not understood and not shared";
-            self.event.report.note(NoteKind::Partial, line, what, &cell);
-            if cell.contains(' ') {
-                self.event.report.unread_line(line, &cell);
-            }
-        }
-
-        // "Legitimate apps that were modified" can head a table with the column "Malware hash".
-        let is_hostile = self.table.iter().flat_map(|table| &table.columns).any(|column| column.is_hostile);
-        row.is_benign |= self.section.is_benign && !is_hostile;
-        if record.cells.len() == 1 && self.table.as_ref().is_some_and(|table| table.columns.len() > 1) {
-            // A lone value below a wide table may be a contact address in the footer.
-            row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
-        }
-
-        self.add(cursor, row)?;
-        self.previous = PreviousLine::Row;
-        Ok(())
-    }
-
-    /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
-    fn begin_table(&mut self, cursor: LineCursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
-        let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
-        if !self.is_interrupted
-            && let Some(table) = &self.table
-        {
-            let has_rows = table.filled.contains(&true);
-            let is_better = header.known > table.known || header.names_victims && header.known > 1;
-            if !(is_better || is_fresh && has_rows && header.known >= table.known.min(1)) {
-                return Ok(false);
-            }
-        }
-
-        let too_many = || IntakeError::more_than(TABLES_MAX, "tables");
-        self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
-        let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
-        self.set_table(table);
-        self.section.is_signature &= header.known < 2;
-
-        let line = self.event.report.at(cursor.number);
-        header.unread().for_each(|cell| self.event.report.unread_cell(line, cell));
-        self.heading(cursor, header.signs(), LabelScope::Section, LineOutcome::Header);
-        self.previous = PreviousLine::Row;
-        Ok(true)
-    }
-
-    /// Tries to start a table without a header at the first line of a block.
-    fn begin_table_without_header(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
-        let is_first =
-            matches!(self.previous, PreviousLine::Blank | PreviousLine::Text) || Separator::Bars.divides(cursor.line);
-        if !is_first || !cursor.line.contains([',', ';', '|', '\t', '│']) || self.searches_left == 0 {
-            return Ok(false);
-        }
-        self.searches_left -= 1;
-        let Some(table) = Table::without_header(cursor.lines, self.choices)? else { return Ok(false) };
-        self.set_table(table);
-        Ok(true)
-    }
-
-    fn set_table(&mut self, table: Table) {
-        self.end_table();
-        let choices = self.choices;
-        let is_used = |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.is_for(at, &it.header));
-        self.unused_choices.retain(|at| !choices.get(*at).is_some_and(is_used));
-
-        if !table.columns.iter().any(|column| column.meaning.has_values()) {
-            let open =
-                table.columns.iter().filter(|column| column.decided_by == "unknown" && !column.header.is_empty());
-            self.candidates = open.map(|column| format!("`{}`", printable(&column.header))).collect();
-        }
-
-        self.table = Some(table);
-        self.is_interrupted = false;
-    }
-
-    fn end_table(&mut self) {
-        let Some(table) = self.table.take().filter(|table| table.filled.contains(&true)) else { return };
-        for (at, (column, is_filled)) in table.columns.iter().zip(&table.filled).enumerate() {
-            if *is_filled || !column.header.is_empty() && column.decided_by != "unknown" {
-                self.event.report.column(column.report(at));
-            }
         }
     }
 
