@@ -55,7 +55,17 @@ fn no_crate_has_an_import_cycle() {
 
 #[test]
 fn modules_of_the_hub_import_only_those_listed_before_them() {
-    let sources = read_sources(&workspace().join("crates/hub"));
+    assert_imports_follow_listed_order("crates/hub");
+}
+
+#[test]
+fn parts_of_interop_import_only_those_listed_before_them() {
+    assert_imports_follow_listed_order("crates/interop");
+}
+
+/// Checks the imports between a crate's top-level modules against their order in the table of its `lib.rs`.
+fn assert_imports_follow_listed_order(member: &str) {
+    let sources = read_sources(&workspace().join(member));
     let rows = sources["lib"].lines().filter(|line| line.starts_with("//! | "));
     let order: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
     let rank = |module: &str| {
