@@ -45,12 +45,13 @@ impl Store {
     /// Missing data keys, or an I/O or database error. The card may then have to be sent again.
     pub fn put_contacts(&self, hub: &HubId, issued: UnixSeconds, now: UnixSeconds, card: &[u8]) -> Result<bool> {
         let _commit = self.db.lock_commit();
-        let held: Option<ContactsRow> = self.db.get_row(Cf::Contact, Key::hub(hub))?;
+        let stored: Option<ContactsRow> = self.db.get_row(Cf::Contact, Key::hub(hub))?;
         let latest = now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX);
-        if held.as_ref().is_some_and(|held| held.issued >= issued && held.issued.0 <= latest) {
+        if stored.as_ref().is_some_and(|stored| stored.issued >= issued && stored.issued.0 <= latest) {
             return Ok(false);
         }
-        self.destroy_contacts(hub, held.as_ref())?;
+
+        self.destroy_contacts(hub, stored.as_ref())?;
         let context = context(hub);
         let sealed = self.keys.data_keys()?.encrypt(&[(context.as_slice(), card)])?;
         let (id, ciphertext) = sealed.into_iter().next().ok_or(StoreError::Inconsistent { what: "contact" })?;
@@ -60,14 +61,18 @@ impl Store {
 
     /// All cards, by ascending hub id. Skips cards whose data key is missing, as can happen after a restore.
     pub fn contacts(&self) -> Result<Vec<StoredContacts>> {
-        let mut out = Vec::new();
+        let mut cards = Vec::new();
         for row in self.db.scan(Cf::Contact, &[], None) {
             let (key, value) = row?;
             let hub = HubId::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "contact" })?;
-            let held: ContactsRow = decode_row(Cf::Contact, &value)?;
-            out.extend(self.open_contacts(&hub, &held)?.map(|card| StoredContacts { hub, issued: held.issued, card }));
+            let stored: ContactsRow = decode_row(Cf::Contact, &value)?;
+            cards.extend(self.open_contacts(&hub, &stored)?.map(|card| StoredContacts {
+                hub,
+                issued: stored.issued,
+                card,
+            }));
         }
-        Ok(out)
+        Ok(cards)
     }
 
     /// Destroys a hub's card.
@@ -76,22 +81,22 @@ impl Store {
     /// I/O errors; the call can be repeated.
     pub fn erase_contacts(&self, hub: &HubId) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let Some(held) = self.db.get_row::<ContactsRow>(Cf::Contact, Key::hub(hub))? else { return Ok(()) };
-        if held.data_key.is_none() {
+        let Some(stored) = self.db.get_row::<ContactsRow>(Cf::Contact, Key::hub(hub))? else { return Ok(()) };
+        if stored.data_key.is_none() {
             return Ok(());
         }
-        self.destroy_contacts(hub, Some(&held))?;
-        self.put_contacts_row(hub, &ContactsRow { issued: held.issued, data_key: None, ciphertext: Vec::new() })
+        self.destroy_contacts(hub, Some(&stored))?;
+        self.put_contacts_row(hub, &ContactsRow { issued: stored.issued, data_key: None, ciphertext: Vec::new() })
     }
 
-    fn open_contacts(&self, hub: &HubId, held: &ContactsRow) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        let Some(id) = held.data_key else { return Ok(None) };
-        self.keys.data_keys()?.decrypt_own(id, &context(hub), &held.ciphertext)
+    fn open_contacts(&self, hub: &HubId, stored: &ContactsRow) -> Result<Option<Zeroizing<Vec<u8>>>> {
+        let Some(id) = stored.data_key else { return Ok(None) };
+        self.keys.data_keys()?.decrypt_own(id, &context(hub), &stored.ciphertext)
     }
 
-    fn destroy_contacts(&self, hub: &HubId, held: Option<&ContactsRow>) -> Result<()> {
-        match held.and_then(|held| held.data_key.map(|id| (id, held))) {
-            Some((id, held)) if self.open_contacts(hub, held)?.is_some() => self.keys.data_keys()?.destroy(&[id]),
+    fn destroy_contacts(&self, hub: &HubId, stored: Option<&ContactsRow>) -> Result<()> {
+        match stored.and_then(|stored| stored.data_key.map(|id| (id, stored))) {
+            Some((id, stored)) if self.open_contacts(hub, stored)?.is_some() => self.keys.data_keys()?.destroy(&[id]),
             _ => Ok(()),
         }
     }

@@ -50,7 +50,7 @@ pub(crate) struct Db {
     pub(crate) counters: Counters,
     /// Serialises read-modify-write commits; the back end orders the batches themselves.
     commit: Mutex<()>,
-    /// Serialises `write_apart`.
+    /// Serialises [`Self::write_apart`].
     apart: Mutex<()>,
     /// Keeps chunks from being deleted while a new payload starts to use them.
     chunk_usage: Mutex<()>,

@@ -95,7 +95,7 @@ impl Envelopes {
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        if self.status(header)?.is_some_and(|standing| standing.holding == EnvelopeRetention::Foreign) {
+        if self.status(header)?.is_some_and(|status| status.holding == EnvelopeRetention::Foreign) {
             batch.let_go(Cf::Envelope, header)?;
         }
         batch.commit_unsynced()
@@ -108,15 +108,15 @@ impl Envelopes {
             return Ok(());
         }
         let mut batch = self.db.batch();
-        let standing = EnvelopeStatus { holding: EnvelopeRetention::Kept, len: bytes.len() as u64, expires: None };
+        let status = EnvelopeStatus { holding: EnvelopeRetention::Kept, len: bytes.len() as u64, expires: None };
         batch.put(Cf::Envelope, header, Key::bytes(log.as_bytes()).then(bytes));
-        batch.put_row(Cf::EnvelopeMeta, header, &standing);
+        batch.put_row(Cf::EnvelopeMeta, header, &status);
         batch.commit()
     }
 
     /// Returns another hub's encrypted backup of private log records, with the log that it belongs to.
     pub fn kept_backup(&self, header: &HeaderDigest) -> Result<Option<(LogId, Vec<u8>)>> {
-        if self.status(header)?.is_none_or(|standing| standing.holding != EnvelopeRetention::Kept) {
+        if self.status(header)?.is_none_or(|status| status.holding != EnvelopeRetention::Kept) {
             return Ok(None);
         }
         let row = self.db.get(Cf::Envelope, header)?;
@@ -194,30 +194,33 @@ impl Envelopes {
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let mut held = Vec::<&HeaderDigest>::new();
+        let mut to_compact = Vec::<&HeaderDigest>::new();
         let mut is_changed = false;
         for header in headers {
             if !self.is_erased(header)? {
                 is_changed = true;
-                held.extend(self.destroy_envelope(&mut batch, header)?.then_some(header));
+                if self.destroy_envelope(&mut batch, header)? {
+                    to_compact.push(header);
+                }
             }
         }
+
         if is_changed {
             batch.commit()?;
         }
         drop(commit);
-        held.into_iter().for_each(|header| self.db.compact(Cf::Envelope, header.as_bytes()));
+        to_compact.into_iter().for_each(|header| self.db.compact(Cf::Envelope, header.as_bytes()));
         Ok(())
     }
 
     /// Adds an erasure to `batch`. Returns whether bytes were stored, which remain on disk until a compaction.
     pub(crate) fn destroy_envelope(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
-        if let Some(expires) = self.status(header)?.and_then(|standing| standing.expires) {
+        if let Some(expires) = self.status(header)?.and_then(|status| status.expires) {
             batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()));
         }
         batch.let_go(Cf::Envelope, header)?;
-        let standing = EnvelopeStatus { holding: EnvelopeRetention::Erased, len: 0, expires: None };
-        batch.put_row(Cf::EnvelopeMeta, header, &standing);
+        let status = EnvelopeStatus { holding: EnvelopeRetention::Erased, len: 0, expires: None };
+        batch.put_row(Cf::EnvelopeMeta, header, &status);
         self.db.holds(Cf::Envelope, header)
     }
 
@@ -231,9 +234,9 @@ impl Envelopes {
         header: impl AsRef<[u8]> + Copy,
         bytes: &StoredBytes,
     ) -> Result<()> {
-        let standing = EnvelopeStatus { holding: EnvelopeRetention::Own, len: bytes.len(), expires: None };
+        let status = EnvelopeStatus { holding: EnvelopeRetention::Own, len: bytes.len(), expires: None };
         batch.hold(Cf::Envelope, header, bytes)?;
-        batch.put_row(Cf::EnvelopeMeta, header, &standing);
+        batch.put_row(Cf::EnvelopeMeta, header, &status);
         Ok(())
     }
 

@@ -104,7 +104,10 @@ impl DataKeys {
     /// # Errors
     /// As [`DataKeys::open`].
     pub fn open_existing(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Option<Self>> {
-        dir.join(KEK).is_file().then(|| Self::open(dir, keys, name)).transpose()
+        if !dir.join(KEK).is_file() {
+            return Ok(None);
+        }
+        Self::open(dir, keys, name).map(Some)
     }
 
     /// Calls `handle` if the keys were restored from a backup, and so may include keys that the hub destroyed later. Once `handle`
@@ -210,6 +213,8 @@ impl DataKeys {
         if let Some(rows) = &self.rows {
             return Ok(rows.erase(ids.iter().map(|id| id.0), &[ERASED; SLOT_BYTES])?);
         }
+
+        // Each segment file is replaced as a whole, once for all of its keys.
         let mut ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         ids.sort_unstable();
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {
@@ -217,6 +222,7 @@ impl DataKeys {
             let path = segments::path(&self.dir, first / SLOTS_PER_SEGMENT);
             // If the segment is missing, its keys are already gone.
             let Some(mut bytes) = read_if_present(&path)?.map(Zeroizing::new) else { continue };
+
             for id in segment {
                 let start = usize::try_from(slot_offset(*id)).unwrap_or(usize::MAX);
                 if let Some(slot) = start.checked_add(SLOT_BYTES).and_then(|end| bytes.get_mut(start..end)) {

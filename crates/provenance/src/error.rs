@@ -142,6 +142,7 @@ pub enum StoreError {
 }
 
 impl Diagnostic for StoreError {
+    /// Describes the error for an operator, with a hint where there is something to do about it.
     fn problem(&self) -> Problem {
         match self {
             Self::Locked { path } => Problem::hinted(
@@ -236,7 +237,11 @@ impl StoreError {
 
 /// Turns an error that affects only one payload, such as its erasure, into `None`.
 pub(crate) fn if_readable<T>(result: Result<T>) -> Result<Option<T>> {
-    result.map(Some).or_else(|error| if error.is_of_one_payload() { Ok(None) } else { Err(error) })
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.is_of_one_payload() => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Result of a store operation.

@@ -19,6 +19,7 @@ use cresset_protocol::log::bundle::{
 };
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::{TILE_WIDTH, tiles_of};
@@ -123,6 +124,7 @@ impl Store {
         if let LogSelection::Only(ids) = &scope.logs {
             records.retain(|record| ids.contains(&record.id));
         }
+
         // All sizes are fixed before the first file is written. Logs grow during a long export, and a HEADS leaf that names
         // more of another log than the bundle has makes the audit INCOMPLETE.
         let sizes = records.iter().map(|record| self.logs.log_size(&record.id)).collect::<Result<Vec<_>>>()?;
@@ -140,8 +142,8 @@ impl Store {
         scope: &BundleScope,
         logs: Vec<BundledLog>,
     ) -> Result<UnfinishedBundle> {
-        for of_version in scope.rosters.chunk_by(|(a, _), (b, _)| a == b) {
-            for (number, (version, roster)) in of_version.iter().enumerate() {
+        for same_version in scope.rosters.chunk_by(|(a, _), (b, _)| a == b) {
+            for (number, (version, roster)) in same_version.iter().enumerate() {
                 let path = if number == 0 { roster_path(*version) } else { twin_path(*version, number) };
                 writer.add(&path, roster)?;
             }
@@ -152,10 +154,13 @@ impl Store {
         for (digest, bundle) in self.policies.policies()? {
             writer.add(&policy_path(&digest), &bundle)?;
         }
+
         let BundleScope { consortium, created, .. } = *scope;
         writer.list_in(BundleManifest { layout: LAYOUT_VERSION, consortium, created, logs, files: Vec::new() })
     }
 
+    /// Writes the files of one log, up to its newest checkpoint within the `stored` leaves. Returns the log's entry
+    /// for the manifest, or `None` if it has no such checkpoint.
     fn export_log(
         &self,
         writer: &mut BundleWriter,
@@ -168,23 +173,28 @@ impl Store {
         self.visit_checkpoints(&record.id, TreeSize(0), stored, |head| selector.push(head))?;
         let heads = selector.finish();
         let Some(newest) = heads.last() else { return Ok(None) };
+
         let size = newest.head.size;
-        let own = record.id == scope.own;
+        let is_own = record.id == scope.own;
         let paths = LogPaths(record.id);
         for head in &heads {
             writer.add(&paths.checkpoint_at(head.head.size), head.note.as_bytes())?;
         }
         writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
         self.export_tiles(writer, record, size)?;
-        let shows_private = own && scope.openings == OpeningSelection::Private;
-        let withheld = self.export_leaves(writer, record, size, 0..size.0, shows_private.then_some(selection))?;
+
+        // Private records are exported only from this hub's own log, and only if the scope asks for them.
+        let shows_private = is_own && scope.openings == OpeningSelection::Private;
+        let private_selection = if shows_private { Some(selection) } else { None };
+        let withheld = self.export_leaves(writer, record, size, 0..size.0, private_selection)?;
         if shows_private {
             self.export_audit_parts(writer, record, 0..size.0, &withheld)?;
         }
-        if scope.backups == BackupSelection::Kept && !own {
+        if scope.backups == BackupSelection::Kept && !is_own {
             self.export_kept_backups(writer, record, size)?;
         }
-        self.finish_log(writer, record, size, own).map(Some)
+
+        self.finish_log(writer, record, size, is_own).map(Some)
     }
 
     /// Adds the fork evidence against a log, and returns its entry for the manifest.
@@ -247,47 +257,36 @@ impl Store {
         record: &LogRecord,
         size: TreeSize,
         range: Range<u64>,
-        mut selection: Option<&mut RecordSelection<'_>>,
+        selection: Option<&mut RecordSelection<'_>>,
     ) -> Result<BTreeSet<u64>> {
         let paths = LogPaths(record.id);
-        let period = selection.as_ref().map_or(Ok(0..0), |shown| self.leaves_in(&shown.period, &record.id, size))?;
-        let mut withheld = BTreeSet::new();
+        let mut private_filter = None;
+        if let Some(selection) = selection {
+            let period = self.leaves_in(&selection.period, &record.id, size)?;
+            private_filter = Some(PrivateRecordFilter { selection, period, withheld: BTreeSet::new() });
+        }
+
+        // Each file holds one tile's worth of leaves.
         for number in range.start / TILE_WIDTH..range.end.div_ceil(TILE_WIDTH) {
             let start = number * TILE_WIDTH;
             let width = (size.0 - start).min(TILE_WIDTH);
-            let entries = self.logs.entries(&record.id, start..start + width)?;
+            let mut entries = self.logs.entries(&record.id, start..start + width)?;
             let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
             writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
-            let mut private: BTreeMap<LeafIndex, Opening> = BTreeMap::new();
-            if selection.is_some() {
-                private.extend(self.logs.openings(&record.id, LeafIndex(start), leaves.len())?);
+
+            // So far, the entries have only their public openings.
+            if let Some(filter) = &mut private_filter {
+                let openings = self.logs.openings(&record.id, LeafIndex(start), leaves.len())?;
+                filter.attach_openings(start, &mut entries, openings.into_iter().collect())?;
             }
-            let mut items = Vec::new();
-            for (position, entry) in (0u8..=u8::MAX).zip(entries) {
-                let index = LeafIndex(start + u64::from(position));
-                if selection.is_some() && entry.leaf.kind == LeafKind::Heads && index.0 >= HEADS_AUDIT_PARTS_END {
-                    withheld.insert(index.0);
-                }
-                let mut item = SidecarItem { position, header: entry.header, opening: entry.opening };
-                if let (None, Some(opening), Some(selection)) = (&item.opening, private.remove(&index), &mut selection)
-                {
-                    let is_shown = entry.leaf.kind == LeafKind::KeyGrant
-                        || (period.contains(&index.0) && (selection.filter)(index, &entry.leaf, &opening)?);
-                    if is_shown {
-                        item.opening = Some(opening);
-                    } else {
-                        withheld.insert(index.0);
-                    }
-                }
-                if item.header.is_some() || item.opening.is_some() {
-                    items.push(item);
-                }
-            }
-            if !items.is_empty() {
-                writer.add(&paths.sidecar(number, width), &Sidecar { items }.to_bytes())?;
+
+            let sidecar = build_sidecar(entries);
+            if !sidecar.items.is_empty() {
+                writer.add(&paths.sidecar(number, width), &sidecar.to_bytes())?;
             }
         }
-        Ok(withheld)
+
+        Ok(private_filter.map(|filter| filter.withheld).unwrap_or_default())
     }
 
     fn export_kept_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
@@ -324,4 +323,57 @@ impl Store {
             from = LeafIndex(index.0 + 1);
         }
     }
+}
+
+/// Applies a [`RecordSelection`] to the private records of this hub's log.
+struct PrivateRecordFilter<'s, 'f> {
+    selection: &'s mut RecordSelection<'f>,
+    /// The leaves within the selection's period.
+    period: Range<u64>,
+    /// The leaves whose audit parts are left out.
+    withheld: BTreeSet<u64>,
+}
+
+impl PrivateRecordFilter<'_, '_> {
+    /// Adds the selected private openings to `entries`, which begin at the leaf `start`.
+    fn attach_openings(
+        &mut self,
+        start: u64,
+        entries: &mut [Entry],
+        mut openings: BTreeMap<LeafIndex, Opening>,
+    ) -> Result<()> {
+        for (index, entry) in (start..).zip(entries) {
+            // No verifier needs these audit parts, and an idle log has many of them.
+            if entry.leaf.kind == LeafKind::Heads && index >= HEADS_AUDIT_PARTS_END {
+                self.withheld.insert(index);
+            }
+
+            let is_public = entry.opening.is_some();
+            if is_public {
+                continue;
+            }
+            let Some(opening) = openings.remove(&LeafIndex(index)) else { continue };
+
+            // Key grants are always included, because a view may use a key that was granted long before.
+            let is_selected = entry.leaf.kind == LeafKind::KeyGrant
+                || (self.period.contains(&index) && (self.selection.filter)(LeafIndex(index), &entry.leaf, &opening)?);
+            if is_selected {
+                entry.opening = Some(opening);
+            } else {
+                self.withheld.insert(index);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Collects the headers and openings of one tile's entries.
+fn build_sidecar(entries: Vec<Entry>) -> Sidecar {
+    let mut items = Vec::new();
+    for (position, entry) in (0u8..=u8::MAX).zip(entries) {
+        if entry.header.is_some() || entry.opening.is_some() {
+            items.push(SidecarItem { position, header: entry.header, opening: entry.opening });
+        }
+    }
+    Sidecar { items }
 }

@@ -99,12 +99,15 @@ impl Fence {
         if current != old && current != Some(new) {
             return Err(StoreError::FenceConflict { path: self.file.clone() });
         }
+
         let sequence = newest.as_ref().map_or(0, |slot| slot.sequence + 1);
         let slot = FenceSlot { origin: self.origin.clone(), value: *new, sequence };
         if let FenceBackend::Row(tables) = &self.medium {
             // A row write is atomic, so the previous value is not needed. Both slots are filled to match the file format.
             return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
         }
+
+        // The file's two slots are written in turn, so a torn write leaves the previous value intact.
         let offset = (sequence % 2) * SLOT_BYTES as u64;
         let result = match newest {
             Some(_) => private().open(&self.file).and_then(|file| {
@@ -175,8 +178,10 @@ fn decode_slot(bytes: &[u8; SLOT_BYTES]) -> Option<FenceSlot> {
     let (expected, rest) = bytes.split_first_chunk::<DIGEST_BYTES>()?;
     let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;
     let content = rest.get(..usize::from(u16::from_be_bytes(*length)))?;
-    let intact = digest(&SHA256, content).as_ref() == expected;
-    codec::decode(content, CONTENT_BYTES_MAX).ok().filter(|_| intact)
+    if digest(&SHA256, content).as_ref() != expected {
+        return None;
+    }
+    codec::decode(content, CONTENT_BYTES_MAX).ok()
 }
 
 #[cfg(test)]

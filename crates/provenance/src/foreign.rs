@@ -42,48 +42,58 @@ pub enum ObjectDisposition {
     Stated,
 }
 
+/// An object of another hub, with its row key and what to do with it.
+struct ObjectDecision {
+    key: Box<[u8]>,
+    disposition: ObjectDisposition,
+    record: ObjectRecord,
+}
+
 impl Store {
     /// Counts the data of hubs other than `me`. `own` lists this hub's logs.
     pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignDataCounts> {
-        let mut holdings = ForeignDataCounts::default();
+        let mut counts = ForeignDataCounts::default();
         for row in self.foreign_objects(me) {
-            *holdings.objects.entry(row?.1.origin).or_default() += 1;
+            *counts.objects.entry(row?.1.origin).or_default() += 1;
         }
         for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
-            let standing: StatusRow = decode_row(Cf::EnvelopeMeta, &row?.1)?;
-            match standing.holding {
-                EnvelopeRetention::Foreign => holdings.envelopes += 1,
-                EnvelopeRetention::Kept => holdings.backups += 1,
+            let status: StatusRow = decode_row(Cf::EnvelopeMeta, &row?.1)?;
+            match status.holding {
+                EnvelopeRetention::Foreign => counts.envelopes += 1,
+                EnvelopeRetention::Kept => counts.backups += 1,
                 EnvelopeRetention::Own | EnvelopeRetention::Erased => {}
             }
         }
         for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
-            holdings.audience_keys += self.keys.audiences(&log.id)?.len() as u64;
+            counts.audience_keys += self.keys.audiences(&log.id)?.len() as u64;
         }
-        Ok(holdings)
+        Ok(counts)
     }
 
-    /// Calls `fate` with each object of another hub and its leaf hash, applies the decision, and returns the number destroyed. Data
-    /// keys are destroyed first. A repeated call, as after a crash, passes kept objects to `fate` again, but not destroyed ones.
+    /// Calls `decide` with each object of another hub and its leaf hash, applies the decision, and returns the number destroyed. Data
+    /// keys are destroyed first. A repeated call, as after a crash, passes kept objects to `decide` again, but not destroyed ones.
     ///
     /// # Errors
     /// An I/O or database error; the call can be repeated.
     pub fn destroy_foreign_objects(
         &self,
         me: &HubId,
-        mut fate: impl FnMut(&ObjectRecord, NodeHash) -> ObjectDisposition,
+        mut decide: impl FnMut(&ObjectRecord, NodeHash) -> ObjectDisposition,
     ) -> Result<u64> {
         let mut destroyed = 0;
         let mut rows = self.foreign_objects(me).peekable();
         while rows.peek().is_some() {
-            let portion = rows.by_ref().take(ROWS_PER_BATCH).collect::<Result<Vec<_>>>()?;
-            let mut fates = Vec::with_capacity(portion.len());
-            for (key, record) in portion {
+            let page = rows.by_ref().take(ROWS_PER_BATCH).collect::<Result<Vec<_>>>()?;
+            let mut decisions = Vec::with_capacity(page.len());
+            for (key, record) in page {
                 let leaf = self.logs.entry(&record.object.log, record.object.index)?.leaf.hash();
-                fates.push((key, fate(&record, leaf), record));
+                let disposition = decide(&record, leaf);
+                decisions.push(ObjectDecision { key, disposition, record });
             }
-            destroyed += self.settle_fates(fates)?;
+            destroyed += self.settle_fates(decisions)?;
         }
+
+        // Deleted rows stay in the database's files until these are rewritten.
         for cf in [Cf::Object, Cf::Payload, Cf::Chunk] {
             self.db.compact(cf, &[]);
         }
@@ -94,31 +104,36 @@ impl Store {
         Ok(destroyed)
     }
 
-    fn settle_fates(&self, fates: Vec<(Box<[u8]>, ObjectDisposition, ObjectRecord)>) -> Result<u64> {
+    /// Destroys or keeps each object as decided, and queues the receipts for the log. Returns the number destroyed.
+    fn settle_fates(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
         let _commit = self.db.lock_commit();
-        let mut keys: Vec<DataKeyId> = Vec::new();
-        for (key, fate, record) in &fates {
-            if matches!(fate, ObjectDisposition::Destroyed(_)) {
-                keys.extend(self.objects.own_data_key(key, record)?);
+
+        // The keys go first, so that no receipt claims the destruction of an object that can still be read.
+        let mut data_keys: Vec<DataKeyId> = Vec::new();
+        for ObjectDecision { key, disposition, record } in &decisions {
+            if matches!(disposition, ObjectDisposition::Destroyed(_)) {
+                data_keys.extend(self.objects.own_data_key(key, record)?);
             }
         }
-        self.keys.data_keys()?.destroy(&keys)?;
+        self.keys.data_keys()?.destroy(&data_keys)?;
+
         let mut batch = self.db.batch();
         let mut destroyed = 0;
-        let mut stated = Vec::new();
-        for (_, fate, record) in fates {
-            let statement = match fate {
-                ObjectDisposition::Destroyed(statement) => {
+        let mut receipts = Vec::new();
+        for ObjectDecision { disposition, record, .. } in decisions {
+            let receipt = match disposition {
+                ObjectDisposition::Destroyed(receipt) => {
                     self.objects.empty_object(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
                     destroyed += 1;
-                    statement
+                    receipt
                 }
-                ObjectDisposition::Kept(statement) => statement,
+                ObjectDisposition::Kept(receipt) => receipt,
                 ObjectDisposition::Stated => continue,
             };
-            stated.push(statement);
+            receipts.push(receipt);
         }
-        statements::add(&mut batch, stated)?;
+
+        statements::add(&mut batch, receipts)?;
         batch.commit()?;
         Ok(destroyed)
     }
@@ -129,37 +144,36 @@ impl Store {
     /// # Errors
     /// A database error; the call can be repeated.
     pub fn destroy_foreign_envelopes(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<()> {
-        let kept = self.foreign_objects(me).map(|row| row.map(|(_, record)| (record.object.log, record.object.index)));
-        let kept = kept.collect::<Result<BTreeSet<_>>>()?;
-        for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
-            let inbox = Key::log(self.logs.number(&log.id)?);
-            let commit = self.db.lock_commit();
-            let mut batch = self.db.batch();
-            batch.delete_from(Cf::AudienceKey, log.id.as_bytes(), log.id.as_bytes());
-            batch.delete_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
-            batch.commit()?;
-            drop(commit);
-            self.destroy_private_openings(&log.id, &kept)?;
+        let mut kept_leaves = BTreeSet::new();
+        for row in self.foreign_objects(me) {
+            let (_, record) = row?;
+            kept_leaves.insert((record.object.log, record.object.index));
         }
-        self.delete_rows(Cf::EnvelopeMeta, |batch, key, value| {
-            let standing: StatusRow = decode_row(Cf::EnvelopeMeta, value)?;
-            if matches!(standing.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
-                batch.let_go(Cf::Envelope, key)?;
-                batch.delete(Cf::EnvelopeMeta, key);
-                if let Some(expires) = standing.expires {
-                    batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(key));
-                }
-            }
-            Ok(())
-        })?;
+
+        for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {
+            self.delete_audience_keys_and_inbox(&log.id)?;
+            self.destroy_private_openings(&log.id, &kept_leaves)?;
+        }
+        self.delete_rows(Cf::EnvelopeMeta, delete_envelope_if_foreign)?;
+
         self.delete_rows(Cf::Review, |batch, key, _| {
             batch.delete(Cf::Review, key);
             Ok(())
         })?;
+
         for cf in [Cf::AudienceKey, Cf::Envelope, Cf::EnvelopeMeta, Cf::Opening, Cf::Review] {
             self.db.compact(cf, &[]);
         }
         Ok(())
+    }
+
+    fn delete_audience_keys_and_inbox(&self, log: &LogId) -> Result<()> {
+        let inbox = Key::log(self.logs.number(log)?);
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.batch();
+        batch.delete_from(Cf::AudienceKey, log.as_bytes(), log.as_bytes());
+        batch.delete_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
+        batch.commit()
     }
 
     /// The row key and record of each object of another hub whose content is still here.
@@ -201,4 +215,17 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Deletes an envelope if its status row shows that it is relayed, or is a backup of another hub.
+fn delete_envelope_if_foreign(batch: &mut Batch<'_>, key: &[u8], status_row: &[u8]) -> Result<()> {
+    let status: StatusRow = decode_row(Cf::EnvelopeMeta, status_row)?;
+    if matches!(status.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
+        batch.let_go(Cf::Envelope, key)?;
+        batch.delete(Cf::EnvelopeMeta, key);
+        if let Some(expires) = status.expires {
+            batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(key));
+        }
+    }
+    Ok(())
 }

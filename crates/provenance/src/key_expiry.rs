@@ -29,19 +29,7 @@ impl Store {
         followed: UnixSeconds,
         now: UnixSeconds,
     ) -> Result<usize> {
-        let mut due = Vec::new();
-        for (audience, info) in self.keys.audiences(log)? {
-            let rotated = info.granted.0.saturating_add(AUDIENCE_LIFE_S);
-            if rotated > followed.0 {
-                continue;
-            }
-            let destroy_after = info.destroy_after.unwrap_or(UnixSeconds(rotated.saturating_add(AUDIENCE_GRACE_S)));
-            if destroy_after <= now {
-                due.push(audience);
-            } else if info.destroy_after.is_none() {
-                self.keys.retire_audience_key(log, &audience, destroy_after)?;
-            }
-        }
+        let mut due = self.retire_audience_keys(log, followed, now)?;
         if !due.is_empty() {
             let awaited = self.awaited_audiences(consortium, log)?;
             due.retain(|audience| !awaited.contains(audience));
@@ -49,6 +37,8 @@ impl Store {
         if due.is_empty() {
             return Ok(0);
         }
+
+        // Remember the highest serial number and which keys expired, because both are lost with the keys' rows.
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());
         for audience in &due {
@@ -56,8 +46,28 @@ impl Store {
             batch.put(Cf::Cursor, expired_cursor(log, audience), []);
         }
         batch.commit()?;
+
         self.db.compact(Cf::AudienceKey, log.as_bytes());
         Ok(due.len())
+    }
+
+    /// Sets the time of destruction for keys whose life ended before `followed`. Returns those for which it has come.
+    fn retire_audience_keys(&self, log: &LogId, followed: UnixSeconds, now: UnixSeconds) -> Result<Vec<AudienceId>> {
+        let mut due = Vec::new();
+        for (audience, info) in self.keys.audiences(log)? {
+            let rotated = info.granted.0.saturating_add(AUDIENCE_LIFE_S);
+            if rotated > followed.0 {
+                continue;
+            }
+
+            let destroy_after = info.destroy_after.unwrap_or(UnixSeconds(rotated.saturating_add(AUDIENCE_GRACE_S)));
+            if destroy_after <= now {
+                due.push(audience);
+            } else if info.destroy_after.is_none() {
+                self.keys.retire_audience_key(log, &audience, destroy_after)?;
+            }
+        }
+        Ok(due)
     }
 
     /// The highest serial number of the key grants from a log, including destroyed keys. 0 if there are none.
@@ -81,6 +91,7 @@ impl Store {
         audience: &AudienceId,
         index: LeafIndex,
     ) -> Result<()> {
+        // Fail if no data keys are attached: every audience key would look lost.
         self.keys.data_keys()?;
         let is_gone = match self.keys.audience_key(log, audience) {
             Ok(key) => key.is_none() && self.has_audience_expired(log, audience)?,
@@ -90,7 +101,9 @@ impl Store {
         if !is_gone {
             return Ok(());
         }
+
         let grant = self.find_grant(consortium, log, audience, index)?;
+
         // Delete the key and its expiry marker, so that the next leaf for this audience does not repeat the search.
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());

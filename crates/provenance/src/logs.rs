@@ -80,6 +80,7 @@ impl Logs {
             let same = known.origin == origin && known.manifest == manifest;
             return if same { Ok(()) } else { Err(StoreError::Foreign { what: "log of this id" }) };
         }
+
         let mut numbers = self.numbers.write().unwrap_or_else(PoisonError::into_inner);
         let number = numbers.values().map(|log| log.0 + 1).max().unwrap_or(0);
         let record = LogRecord { number, id: *id, origin: origin.to_owned(), manifest: manifest.to_vec() };
@@ -147,18 +148,25 @@ impl Logs {
         let mut batch = self.db.batch();
         let rows: Vec<&Entry> = entries.iter().collect();
         let edges = self.put_entries(&mut batch, number, first, &rows)?;
+
+        // Nothing may follow a CLOSE leaf, whether it is stored or among the new ones.
         if self.is_closed(id)? || entries.iter().rev().skip(1).any(|entry| entry.leaf.kind == LeafKind::Close) {
             return Err(StoreError::Closed);
         }
+
+        // The head may be ahead of the leaves. Its root can be checked only if the sizes are equal.
         if let Some(head) = head {
             if head.head.size == edges.size() && head.head.root != edges.frontier()?.root() {
                 return Err(StoreError::RootMismatch { size: head.head.size });
             }
             self.put_head(&mut batch, id, number, head)?;
         }
+
         // Use the same batch, so that a crash cannot leave a leaf without its inbox entry.
         inbox::add(&mut batch, number, awaited)?;
         batch.commit()?;
+
+        // Update the cached right edge of the tree only after the commit has succeeded.
         let size = edges.size();
         self.set_edges(number, edges);
         Ok(size)
@@ -193,16 +201,16 @@ impl Logs {
     pub fn entries(&self, id: &LogId, range: Range<u64>) -> Result<Vec<Entry>> {
         let number = self.number(id)?;
         let end = range.end.min(self.size(number)?.0);
-        let mut out = Vec::new();
+        let mut entries = Vec::new();
         let mut at = range.start;
         while at < end {
             let stop = end.min((at / BUNDLE_LEAVES + 1) * BUNDLE_LEAVES);
             for (index, row) in (at..).zip(self.stored_rows(number, at..stop)?) {
-                out.push(self.complete_entry(number, LeafIndex(index), row)?);
+                entries.push(self.complete_entry(number, LeafIndex(index), row)?);
             }
             at = stop;
         }
-        Ok(out)
+        Ok(entries)
     }
 
     /// Entries at ascending indexes. Each stored bundle is read once.
@@ -216,20 +224,23 @@ impl Logs {
         if indexes.last().is_some_and(|last| last.0 >= size.0) {
             size = EdgeTiles::load(&self.db, number)?.size();
         }
-        let mut out = Vec::with_capacity(indexes.len());
-        for of_bundle in indexes.chunk_by(|a, b| a.0 / BUNDLE_LEAVES == b.0 / BUNDLE_LEAVES) {
-            let (Some(first), Some(last)) = (of_bundle.first(), of_bundle.last()) else { continue };
+
+        let mut entries = Vec::with_capacity(indexes.len());
+        for bundle_indexes in indexes.chunk_by(|a, b| a.0 / BUNDLE_LEAVES == b.0 / BUNDLE_LEAVES) {
+            let (Some(first), Some(last)) = (bundle_indexes.first(), bundle_indexes.last()) else { continue };
             if *last >= LeafIndex(size.0) {
                 return Err(StoreError::OutOfRange { index: *last, size });
             }
-            let mut wanted = of_bundle.iter().peekable();
-            for (index, row) in (first.0..).map(LeafIndex).zip(self.stored_rows(number, first.0..last.0 + 1)?) {
+
+            let rows = self.stored_rows(number, first.0..last.0 + 1)?;
+            let mut wanted = bundle_indexes.iter().peekable();
+            for (index, row) in (first.0..).map(LeafIndex).zip(rows) {
                 if wanted.next_if_eq(&&index).is_some() {
-                    out.push(self.complete_entry(number, index, row)?);
+                    entries.push(self.complete_entry(number, index, row)?);
                 }
             }
         }
-        Ok(out)
+        Ok(entries)
     }
 
     /// One entry.
@@ -305,6 +316,7 @@ impl Logs {
         if edges.size().0 != first.0 {
             return Err(StoreError::NotContiguous { offered: first, size: edges.size() });
         }
+
         let hashes: Vec<NodeHash> = entries.iter().map(|entry| entry.leaf.hash()).collect();
         Self::index_entries(batch, number, first.0, entries, &hashes);
         self.put_bundles(batch, number, first.0, entries)?;
@@ -348,6 +360,7 @@ impl Logs {
                 newest = Some(value);
             }
         }
+
         let head = Key::log(number).then_byte(HEAD_SIGNED);
         match newest {
             Some(newest) => batch.put(Cf::Head, head, newest),

@@ -23,10 +23,12 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// Reads the stored schema version, which is 0 for an empty database.
 pub(crate) fn schema_version(db: &Db) -> Result<u32> {
-    let version = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" });
-    Ok(db.get(Cf::Meta, SCHEMA_KEY)?.map(version).transpose()?.map_or(0, u32::from_be_bytes))
+    let Some(bytes) = db.get(Cf::Meta, SCHEMA_KEY)? else { return Ok(0) };
+    let bytes = bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" })?;
+    Ok(u32::from_be_bytes(bytes))
 }
 
+/// Brings the database to the current schema, one version at a time. Refuses a database of a newer release.
 pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
     let found = schema_version(db)?;
     if found > SCHEMA_VERSION {
@@ -36,12 +38,15 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
     if (1..SCHEMA_VERSION).contains(&found) {
         tracing::info!(from = found, to = SCHEMA_VERSION, "migrating the database; this can be interrupted");
     }
+
+    // Each step ends by committing its version number, so an interrupted upgrade repeats only that step.
     for version in found..SCHEMA_VERSION {
         let mut batch = db.batch();
         match version {
             1 => crate::logs::leaf_index::shorten(db)?,
             // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
             2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
+            // Version 6 adds the catalog. The marker has titles and values encrypted once the keys are attached.
             5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
                 rebuild::indexes(db)?;
                 rebuild::clear_feed(&mut batch);
@@ -53,6 +58,7 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
         batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());
         batch.commit()?;
     }
+
     rebuild::resume_feed(db)
 }
 
@@ -68,6 +74,7 @@ impl Store {
             );
             return Ok(());
         }
+
         let _commit = self.db.lock_commit();
         self.rewrite(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
         self.rewrite(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
@@ -79,12 +86,14 @@ impl Store {
                 Ok(())
             })?;
         }
+
         // Flushing every family retires the write-ahead log.
         self.db.flush()?;
         for cf in [Cf::Object, Cf::Intake].into_iter().chain(PRIVATE_ROWS.map(|(cf, _)| cf)) {
             self.db.rewrite_files(cf);
         }
         self.db.remove_old_info_logs()?;
+
         self.db.write(|batch| batch.delete(Cf::Meta, PLAINTEXT_KEY))?;
         tracing::info!(
             "database: titles and values are encrypted; backups made before now still hold them in the clear"

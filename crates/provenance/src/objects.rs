@@ -110,6 +110,7 @@ impl Objects {
         if record.data_key.is_some() {
             self.keys.data_keys()?.destroy(self.own_data_key(key.as_ref(), &record)?.as_slice())?;
         }
+
         let mut batch = self.db.batch();
         self.empty_object(&mut batch, object, standing)?;
         batch.commit()?;
@@ -128,6 +129,7 @@ impl Objects {
             ObjectStatus::Held if self.catalog.has_other_owner(&record)? => ObjectStatus::Dropped,
             _ => standing,
         };
+
         let before = ChangeKind::of(&record);
         extracts::delete(batch, &record);
         entry::delete(batch, &key)?;
@@ -147,6 +149,7 @@ impl Objects {
             keys.push(key);
             encrypted.push(EncryptedObject { record, ciphertext, entry });
         }
+
         for (object, id) in encrypted.iter_mut().zip(self.keys.data_keys()?.keep(&keys)?) {
             object.record.data_key = Some(id);
         }
@@ -177,14 +180,15 @@ impl Objects {
     /// A record with its title and values decrypted, where that is possible.
     fn with_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if let Some(details) = self.catalog.details(&record)? {
-            (record.title, record.observables) = (details.title, details.observables);
+            record.title = details.title;
+            record.observables = details.observables;
         }
         self.catalog.with_fork_status(record)
     }
 
     /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::is_own_key`].
     pub(crate) fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
-        let Some((id, ciphertext)) = record.data_key.zip(self.db.held(Cf::Payload, key)?) else {
+        let (Some(id), Some(ciphertext)) = (record.data_key, self.db.held(Cf::Payload, key)?) else {
             return Ok(record.data_key);
         };
         Ok(self.is_own_key(id, &payload_context(&record.object), ciphertext)?.then_some(id))
@@ -212,6 +216,7 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
     let keys = Vec::from_iter(objects.iter().map(key));
     let unindexed = StoredEntry::unindexed(Vec::new());
     batch.prefetch_piece_refs(Cf::Payload, keys.iter())?;
+
     let mut entries = Vec::with_capacity(objects.len());
     let mut changes = Vec::with_capacity(objects.len());
     for (key, (_, index, object)) in keys.iter().zip(objects) {
@@ -223,6 +228,7 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
         changes.extend(ChangeKind::of(&record).map(|kind| (kind, key, record.stored)));
         entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
     }
+
     entry::put_all(batch, &entries)?;
     feed::append(batch, &changes)
 }

@@ -128,8 +128,10 @@ pub(crate) struct LeafUndoRecord {
 impl LeafUndoRecord {
     fn by(index: LeafIndex, leaf: &PreparedLeaf) -> Option<Self> {
         let object = leaf.object.as_ref().map(|object| ObjectRef { index, ..object.record.object });
-        let something = leaf.publish_key.is_some() || object.is_some();
-        something.then_some(Self { index, publish_key: leaf.publish_key, object })
+        if leaf.publish_key.is_none() && object.is_none() {
+            return None;
+        }
+        Some(Self { index, publish_key: leaf.publish_key, object })
     }
 }
 
@@ -166,6 +168,7 @@ impl Store {
         Ok(leaves.map(|leaf| leaf.entry).filter(|entry| entry.leaf.kind == kind).collect())
     }
 
+    /// Loads the tree and the heads of this hub's log, and checks that the newest head matches the tree.
     pub(crate) fn own_state(&self, log: &LogId) -> Result<StoredLogState> {
         let number = self.logs.number(log)?;
         let frontier = self.logs.edges(number)?.frontier()?;
@@ -177,12 +180,13 @@ impl Store {
             }
             None => None,
         };
+
         let newest = pending.as_ref().map(|pending| pending.head).or(signed.as_ref().map(|signed| signed.head));
-        let agrees = match newest {
+        let head_matches_tree = match newest {
             Some(head) => head.size == frontier.size() && head.root == frontier.root(),
             None => frontier.size() == TreeSize(0),
         };
-        if !agrees {
+        if !head_matches_tree {
             return Err(StoreError::Inconsistent { what: "head of the own log" });
         }
         Ok(StoredLogState { frontier, signed, pending })
@@ -200,27 +204,27 @@ impl Store {
         let _commit = self.db.lock_commit();
         let number = self.logs.number(log)?;
         let mut batch = self.db.batch();
+
+        // The stored tree must be exactly the one that is about to be signed.
         let entries: Vec<&Entry> = leaves.iter().map(|leaf| &leaf.entry).collect();
         let edges = self.logs.put_entries(&mut batch, number, first, &entries)?;
         if edges.size() != head.size || edges.frontier()?.root() != head.root {
             return Err(StoreError::RootMismatch { size: head.size });
         }
-        let enveloped = leaves.iter().filter(|leaf| leaf.envelope.is_some());
-        batch.prefetch_piece_refs(Cf::Envelope, enveloped.map(|leaf| leaf.entry.leaf.binding))?;
-        let objects =
-            (first.0..).zip(leaves).filter_map(|(index, leaf)| Some((number, LeafIndex(index), leaf.object.as_ref()?)));
-        put_objects(&mut batch, &Vec::from_iter(objects))?;
-        for (index, leaf) in (first.0..).zip(leaves) {
-            put_leaf_data(&mut batch, number, LeafIndex(index), leaf)?;
-        }
+        put_leaf_contents(&mut batch, number, first, leaves)?;
+
+        // What is now in the log leaves its queue in the same commit, so that it is never appended twice.
         statements::remove(&mut batch, &leaves.iter().flat_map(|leaf| &leaf.statements).copied().collect())?;
         for intake in intakes {
             batch.delete(Cf::Intake, Key::number(*intake));
         }
-        let taken: Vec<LeafUndoRecord> =
+
+        // Until the head is signed, a recovery may have to undo this flush.
+        let undo_records: Vec<LeafUndoRecord> =
             (first.0..).zip(leaves).filter_map(|(index, leaf)| LeafUndoRecord::by(LeafIndex(index), leaf)).collect();
-        let taken = (!taken.is_empty()).then_some(taken);
+        let taken = if undo_records.is_empty() { None } else { Some(undo_records) };
         batch.put_row(Cf::Head, pending_key(number), &PendingRow { head, first, taken });
+
         batch.commit()?;
         self.logs.set_edges(number, edges);
         Ok(())
@@ -238,13 +242,13 @@ impl Store {
         self.db.get_row(Cf::Head, pending_key(number))
     }
 
-    /// Returns `Some` if all these idempotency keys were already accepted, with the first leaf's index if it has one.
-    pub(crate) fn accepted_before(&self, keys: &[PublishKey]) -> Result<Option<Option<LeafIndex>>> {
+    /// Returns the state of the first idempotency key, if all of them were already accepted.
+    pub(crate) fn accepted_before(&self, keys: &[PublishKey]) -> Result<Option<PublishState>> {
         let mut first = None;
         for key in keys {
             // If any view is new, the whole append counts as new.
             let Some(state) = self.publish_state(key)? else { return Ok(None) };
-            first = first.or(Some(state.index));
+            first = first.or(Some(state));
         }
         Ok(first)
     }
@@ -292,6 +296,30 @@ impl Store {
     }
 }
 
+/// Writes the objects and all other data of consecutive leaves.
+fn put_leaf_contents(
+    batch: &mut Batch<'_>,
+    number: LogNumber,
+    first: LeafIndex,
+    leaves: &[&PreparedLeaf],
+) -> Result<()> {
+    let with_envelope = leaves.iter().filter(|leaf| leaf.envelope.is_some());
+    batch.prefetch_piece_refs(Cf::Envelope, with_envelope.map(|leaf| leaf.entry.leaf.binding))?;
+
+    let mut objects = Vec::new();
+    for (index, leaf) in (first.0..).zip(leaves) {
+        if let Some(object) = &leaf.object {
+            objects.push((number, LeafIndex(index), object));
+        }
+    }
+    put_objects(batch, &objects)?;
+
+    for (index, leaf) in (first.0..).zip(leaves) {
+        put_leaf_data(batch, number, LeafIndex(index), leaf)?;
+    }
+    Ok(())
+}
+
 /// Writes the data associated with a leaf, except its object. The caller removes the leaf's statements from their queue.
 pub(crate) fn put_leaf_data(
     batch: &mut Batch<'_>,
@@ -309,6 +337,8 @@ pub(crate) fn put_leaf_data(
     if let Some(envelope) = &leaf.envelope {
         Envelopes::put_own_envelope(batch, leaf.entry.leaf.binding, envelope)?;
     }
+
+    // Deliveries and the idempotency key were prepared before the leaf had an index.
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, delivery_number(number, index, row)), &delivery);

@@ -23,7 +23,11 @@ impl Store {
     /// Prefetches for [`current`](crate::catalog::Catalog::current) and [`details`](crate::catalog::Catalog::details).
     pub fn prefetch_current(&self, uuids: &[ObjectUuid]) -> Prefetch {
         let records = self.prefetch_records(uuids.iter().copied());
-        let Some(databases) = self.db.databases().filter(|_| !records.0.is_empty()) else { return records };
+        let Some(databases) = self.db.databases() else { return records };
+        if records.0.is_empty() {
+            return records;
+        }
+
         let evidence = self.logs.prefetch_evidence();
         let current: Vec<ObjectRecord> =
             uuids.iter().filter_map(|uuid| self.catalog.current(uuid).ok()?.live()).collect();

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
 use crate::large::SpooledBytes;
 use crate::logs::inbox::{self, InboxEntry};
-use crate::objects::{NewObject, put_objects};
+use crate::objects::{EncryptedObject, NewObject, put_objects};
 use crate::queues::statements;
 use crate::record::ObjectStatus;
 use crate::schema::{Cf, Key, LogNumber};
@@ -91,10 +91,12 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::DataKeys`] if no data keys are attached, [`crate::StoreError::UnknownLog`].
     pub fn receive(&self, mut receptions: Vec<ProcessedLeaf>) -> Result<()> {
+        // Write large envelopes and encrypt the objects before taking the lock.
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
         let envelopes = self.take_envelopes(&mut receptions, destroyed.clone())?;
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
         let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects(objects)? };
+
         // Counters and statuses are read and then updated.
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -103,34 +105,56 @@ impl Store {
         }
         self.envelopes.put_relayed(&mut batch, envelopes)?;
         // Insert after all deletions, which could otherwise remove postings that a new version shares.
-        let placed =
-            objects.iter().map(|it| Ok((self.logs.number(&it.record.object.log)?, it.record.object.index, it)));
-        put_objects(&mut batch, &placed.collect::<Result<Vec<_>>>()?)?;
-        let stated = receptions.iter_mut().filter_map(|reception| reception.statement.take());
-        statements::add(&mut batch, stated.collect())?;
-        let mut awaits = BTreeMap::new();
-        for reception in &receptions {
-            let log = self.logs.number(&reception.log)?;
-            self.put_reception(&mut batch, log, reception)?;
-            awaits.insert((log, reception.index), reception.awaits);
-        }
-        let mut done = Vec::with_capacity(awaits.len());
-        for ((log, index), entry) in awaits {
-            match entry {
-                Some(entry) => batch.put_row(Cf::Inbox, Key::leaf(log, index), &entry),
-                None => done.push((log, index)),
-            }
-        }
-        inbox::remove(&mut batch, &done)?;
-        let mut held = Vec::new();
+        self.put_received_objects(&mut batch, &objects)?;
+
+        // Receipts and inbox share the batch, so after a crash each leaf is either done or still waiting.
+        let receipts = receptions.iter_mut().filter_map(|reception| reception.statement.take());
+        statements::add(&mut batch, receipts.collect())?;
+        self.put_receptions(&mut batch, &receptions)?;
+
+        let mut to_compact = Vec::new();
         for digest in &destroyed {
-            if self.envelopes.destroy_envelope(&mut batch, digest)? {
-                held.push(digest);
+            let had_bytes = self.envelopes.destroy_envelope(&mut batch, digest)?;
+            if had_bytes {
+                to_compact.push(digest);
             }
         }
         batch.commit()?;
-        held.into_iter().for_each(|digest| self.db.compact(Cf::Envelope, digest.as_bytes()));
+
+        // Erased bytes leave the disk only with a compaction.
+        for digest in to_compact {
+            self.db.compact(Cf::Envelope, digest.as_bytes());
+        }
         Ok(())
+    }
+
+    fn put_received_objects(&self, batch: &mut Batch<'_>, objects: &[EncryptedObject]) -> Result<()> {
+        let mut at_leaves = Vec::with_capacity(objects.len());
+        for object in objects {
+            let reference = &object.record.object;
+            at_leaves.push((self.logs.number(&reference.log)?, reference.index, object));
+        }
+        put_objects(batch, &at_leaves)
+    }
+
+    /// Stores the keys, openings and review entries of the leaves, and their new state in the inbox.
+    fn put_receptions(&self, batch: &mut Batch<'_>, receptions: &[ProcessedLeaf]) -> Result<()> {
+        // If a leaf occurs twice, its last state counts.
+        let mut inbox_states = BTreeMap::new();
+        for reception in receptions {
+            let log = self.logs.number(&reception.log)?;
+            self.put_reception(batch, log, reception)?;
+            inbox_states.insert((log, reception.index), reception.awaits);
+        }
+
+        let mut finished = Vec::with_capacity(inbox_states.len());
+        for ((log, index), entry) in inbox_states {
+            match entry {
+                Some(entry) => batch.put_row(Cf::Inbox, Key::leaf(log, index), &entry),
+                None => finished.push((log, index)),
+            }
+        }
+        inbox::remove(batch, &finished)
     }
 
     /// Takes the envelopes out of the receptions, each once, except those in `seen`.
@@ -139,22 +163,29 @@ impl Store {
         receptions: &mut [ProcessedLeaf],
         mut seen: BTreeSet<HeaderDigest>,
     ) -> Result<Vec<RelayedEnvelope>> {
-        // Recreating an envelope needs the consortium id, and its leaf's header and commitment opening.
-        let is_bound = self.identity()?.is_some();
+        let has_identity = self.identity()?.is_some();
         let mut envelopes = Vec::new();
         for reception in receptions {
+            let Some(ForeignEnvelope { digest, bytes, expires }) = reception.envelope.take() else { continue };
             // The same envelope may have come through another leaf.
-            let envelope = reception.envelope.take().filter(|envelope| seen.insert(envelope.digest));
-            let Some(ForeignEnvelope { digest, bytes, expires }) = envelope else { continue };
+            if !seen.insert(digest) {
+                continue;
+            }
+
+            // An envelope that can be recreated from its object need not be stored. That takes the consortium id, and the
+            // leaf's header and commitment opening.
             let log = self.logs.number(&reception.log)?.0;
             let index = reception.index;
-            let is_derivable =
-                is_bound && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
-            // A held object may be dropped, and this hub's decision must not affect what it relays.
-            let object = reception.object.as_mut();
-            let object = object.filter(|object| is_derivable && object.record.standing == ObjectStatus::Admitted);
-            let key = object.and_then(|object| object.payload.take_envelope_key());
-            let source = key.map(|key| EnvelopeSourceLeaf { log, index, key });
+            let can_recreate =
+                has_identity && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
+            let source = match &mut reception.object {
+                // A held object may be dropped, and this hub's decision must not affect what it relays.
+                Some(object) if can_recreate && object.record.standing == ObjectStatus::Admitted => {
+                    object.payload.take_envelope_key().map(|key| EnvelopeSourceLeaf { log, index, key })
+                }
+                _ => None,
+            };
+
             let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spooled(bytes)? };
             envelopes.push(RelayedEnvelope { digest, expires, bytes, source });
         }

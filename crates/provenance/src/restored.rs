@@ -1,4 +1,6 @@
 //! Recovers this hub's log after a restore. Unsigned leaves return to the durable queue, and the leaves from peers replace them.
+//!
+//! These are the storage steps of a recovery (`protocol-spec/08-storage.md`, 8.5). The hub decides when to take them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,10 +48,105 @@ pub const OWN_LOG_LOST: &str = "own-log/lost";
 
 /// Writes a row of the durable queue, or deletes it if no leaves remain.
 fn put_queued(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves: Vec<PreparedLeaf>) {
-    match leaves.is_empty() {
-        true => batch.delete(Cf::Intake, Key::number(row)),
-        false => batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves }),
+    if leaves.is_empty() {
+        batch.delete(Cf::Intake, Key::number(row));
+    } else {
+        batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves });
     }
+}
+
+/// Frees the idempotency keys of leaves that will never be logged. Keeps those with an object as [`ClosedPublish`]es.
+fn discard_leaves(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>) -> Result<()> {
+    let mut next_row = next_number(batch, "intake")?;
+    for leaf in leaves {
+        if let Some(key) = leaf.publish_key {
+            batch.delete(Cf::PublishKey, key.0);
+        }
+        if leaf.object.is_some() {
+            put_queued(batch, CLOSED | next_row, false, vec![leaf]);
+            next_row += 1;
+        } else {
+            leaf.let_go(batch);
+        }
+    }
+
+    batch.put(Cf::Meta, Key::bytes(b"intake"), next_row.to_be_bytes());
+    Ok(())
+}
+
+/// Puts `leaves` at the front of the durable queue, by giving them a new row and moving the `queued` rows behind it.
+fn prepend_to_queue(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>, queued: Vec<(u64, DurableAppend)>) -> Result<()> {
+    let urgent = leaves.iter().any(|leaf| leaf.entry.leaf.flags.urgent);
+    let mut row = next_number(batch, "intake")?;
+    batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves });
+
+    for (old_row, append) in queued {
+        row += 1;
+        batch.delete(Cf::Intake, Key::number(old_row));
+        batch.put_row(Cf::Intake, Key::number(row), &append);
+    }
+    batch.put(Cf::Meta, Key::bytes(b"intake"), (row + 1).to_be_bytes());
+    Ok(())
+}
+
+/// Stores the object and the other data of a queued leaf, which the recovered log has at `index`.
+fn put_recovered_leaf(batch: &mut Batch<'_>, log: LogNumber, index: LeafIndex, leaf: &PreparedLeaf) -> Result<()> {
+    let object = leaf.object.as_ref().map(|object| (log, index, object));
+    put_objects(batch, object.as_slice())?;
+    put_leaf_data(batch, log, index, leaf)
+}
+
+/// Takes publishes out of the durable queue, for [`Store::take_back_publishes`].
+struct PublishCanceller {
+    /// The next free row of the queue.
+    next_row: u64,
+    cancelled: usize,
+}
+
+impl PublishCanceller {
+    /// Removes each policy decision that is no longer valid from a queue row, together with the leaves that it
+    /// permitted. Returns the leaves that stay queued.
+    fn cancel_invalid(
+        &mut self,
+        batch: &mut Batch<'_>,
+        leaves: Vec<PreparedLeaf>,
+        is_valid: &mut dyn FnMut(&Entry, Option<&AuditPart>) -> bool,
+    ) -> Vec<PreparedLeaf> {
+        let mut remaining = Vec::with_capacity(leaves.len());
+        // The leaves that a decision permitted follow it, so its verdict applies until the next decision.
+        let mut is_cancelled = false;
+        for leaf in leaves {
+            let is_history = is_history_release(&leaf);
+            let is_decision = leaf.object.is_some() || is_history;
+            if is_decision {
+                is_cancelled = !is_valid(&leaf.entry, leaf.audit.as_ref());
+            } else if leaf.entry.opening.is_some() {
+                // The caller also sees public leaves, such as a change of policy. They get no verdict of their own.
+                is_valid(&leaf.entry, leaf.audit.as_ref());
+            }
+
+            if is_cancelled && leaf.object.is_some() {
+                // Keep the object in a row that the writer ignores, so that it can be published again.
+                put_queued(batch, CLOSED | self.next_row, false, vec![leaf]);
+                self.next_row += 1;
+                self.cancelled += 1;
+            } else if is_cancelled && let Some(key) = leaf.publish_key {
+                // A history release is not kept, because the hub repeats it by itself.
+                self.cancelled += usize::from(is_history);
+                batch.delete(Cf::PublishKey, key.0);
+                leaf.let_go(batch);
+            } else {
+                remaining.push(leaf);
+            }
+        }
+        remaining
+    }
+}
+
+/// A history release has an idempotency key instead of an object.
+fn is_history_release(leaf: &PreparedLeaf) -> bool {
+    leaf.publish_key.is_some()
+        && leaf.opening.as_ref().is_some_and(|opening| ReleaseShare::decode(&opening.share).is_ok())
 }
 
 impl Store {
@@ -64,33 +161,25 @@ impl Store {
         let number = self.logs.number(log)?;
         let end = self.logs.log_size(log)?;
         let first = size.min(end);
-        let mut taken = self.taken_since(number, LeafIndex(first.0))?;
+        let mut undo_records = self.taken_since(number, LeafIndex(first.0))?;
         let entries = self.logs.entries(log, first.0..end.0)?;
         let queued = self.intakes()?;
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         self.take_deliveries(&mut batch, number, LeafIndex(first.0))?;
+
+        // Discard the leaves beyond `size`, and then the queued ones, in their original order.
         let mut leaves = Vec::new();
         for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
-            leaves.push(self.take_leaf(&mut batch, number, index, entry, taken.remove(&index))?);
+            leaves.push(self.take_leaf(&mut batch, number, index, entry, undo_records.remove(&index))?);
         }
         for (row, intake) in queued {
             leaves.extend(intake.leaves);
             batch.delete(Cf::Intake, Key::number(row));
         }
-        let mut next = next_number(&mut batch, "intake")?;
-        for leaf in leaves {
-            if let Some(key) = leaf.publish_key {
-                batch.delete(Cf::PublishKey, key.0);
-            }
-            if leaf.object.is_some() {
-                put_queued(&mut batch, CLOSED | next, false, vec![leaf]);
-                next += 1;
-            } else {
-                leaf.let_go(&mut batch);
-            }
-        }
-        batch.put(Cf::Meta, Key::bytes(b"intake"), next.to_be_bytes());
+        discard_leaves(&mut batch, leaves)?;
+
         self.logs.cut_heads(&mut batch, number, first)?;
         if first < end {
             self.commit_cut(batch, number, first, end)?;
@@ -115,10 +204,10 @@ impl Store {
         let row: Option<DurableAppend> = self.db.get_row(Cf::Intake, Key::number(number.0))?;
         let leaf = row.and_then(|mut intake| intake.leaves.pop());
         let inconsistent = || StoreError::Inconsistent { what: "closed publish" };
-        let (audit, object) = leaf.map_or((None, None), |leaf| (leaf.audit, leaf.object));
-        let object = object.ok_or_else(inconsistent)?;
-        let payload = self.objects.open_object(object)?;
-        Ok(ClosedPublish { object: payload, audit: audit.ok_or_else(inconsistent)? })
+        let leaf = leaf.ok_or_else(inconsistent)?;
+
+        let payload = self.objects.open_object(leaf.object.ok_or_else(inconsistent)?)?;
+        Ok(ClosedPublish { object: payload, audit: leaf.audit.ok_or_else(inconsistent)? })
     }
 
     /// Deletes a discarded publish once it has been repeated.
@@ -154,30 +243,26 @@ impl Store {
         let first = pending.first;
         let end = self.logs.log_size(log)?;
         let entries = self.logs.entries(log, first.0..end.0)?;
-        let since = self.intakes()?;
+        let queued = self.intakes()?;
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let mut deliveries = self.take_deliveries(&mut batch, number, first)?;
-        let mut taken: BTreeMap<LeafIndex, LeafUndoRecord> =
-            pending.taken.into_iter().flatten().map(|taken| (taken.index, taken)).collect();
+        let mut deliveries_by_leaf = self.take_deliveries(&mut batch, number, first)?;
+        let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> =
+            pending.taken.unwrap_or_default().into_iter().map(|record| (record.index, record)).collect();
+
         let mut leaves = Vec::with_capacity(entries.len());
         for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
+            let leaf = self.take_leaf(&mut batch, number, index, entry, undo_records.remove(&index))?;
+            let deliveries = deliveries_by_leaf.remove(&index).unwrap_or_default();
             // Confirmations of other logs (HEADS leaves) are not requeued, because newer ones are logged periodically.
-            let wanted = entry.leaf.kind != LeafKind::Heads;
-            let leaf = self.take_leaf(&mut batch, number, index, entry, taken.remove(&index))?;
-            let deliveries = deliveries.remove(&index).unwrap_or_default();
-            leaves.extend(wanted.then_some(PreparedLeaf { deliveries, ..leaf }));
-        }
-        if !leaves.is_empty() {
-            let urgent = leaves.iter().any(|leaf| leaf.entry.leaf.flags.urgent);
-            let mut row = next_number(&mut batch, "intake")?;
-            batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves });
-            for (old, intake) in since {
-                row += 1;
-                batch.delete(Cf::Intake, Key::number(old));
-                batch.put_row(Cf::Intake, Key::number(row), &intake);
+            if leaf.entry.leaf.kind != LeafKind::Heads {
+                leaves.push(PreparedLeaf { deliveries, ..leaf });
             }
-            batch.put(Cf::Meta, Key::bytes(b"intake"), (row + 1).to_be_bytes());
+        }
+
+        if !leaves.is_empty() {
+            prepend_to_queue(&mut batch, leaves, queued)?;
         }
         self.commit_cut(batch, number, TreeSize(first.0), end)?;
         Ok(end.0 - first.0)
@@ -197,93 +282,70 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`].
     pub fn settle_queue(&self, log: &LogId) -> Result<QueueReconciliation> {
-        let mut settled = QueueReconciliation::default();
+        let mut outcome = QueueReconciliation::default();
         let number = self.logs.number(log)?;
-        let is_open = self.logs.log_size(log)? > TreeSize(0);
-        for (row, intake) in self.intakes()? {
-            let Some(first) = intake.leaves.first() else { continue };
-            let opens_log = is_open && first.entry.leaf.kind == LeafKind::Genesis;
+        let has_genesis = self.logs.log_size(log)? > TreeSize(0);
+        for (row, append) in self.intakes()? {
+            let Some(first) = append.leaves.first() else { continue };
+            let repeats_genesis = has_genesis && first.entry.leaf.kind == LeafKind::Genesis;
+            let queued_count = append.leaves.len();
+
+            // A requeued row combines several appends, and another node may have written only some of them.
             let _commit = self.db.lock_commit();
             let mut batch = self.db.batch();
-            let all = intake.leaves.len();
-            // A requeued row combines several appends, and another node may have written only some of them.
             let mut waiting = Vec::new();
-            let mut stated = BTreeSet::new();
-            for leaf in intake.leaves {
-                match self.logs.index_of(log, &leaf.entry.leaf.hash())? {
-                    Some(index) => {
-                        put_objects(&mut batch, leaf.object.as_ref().map(|object| (number, index, object)).as_slice())?;
-                        put_leaf_data(&mut batch, number, index, &leaf)?;
-                        stated.extend(leaf.statements);
-                    }
+            let mut logged_statements = BTreeSet::new();
+            for leaf in append.leaves {
+                if let Some(index) = self.logs.index_of(log, &leaf.entry.leaf.hash())? {
+                    put_recovered_leaf(&mut batch, number, index, &leaf)?;
+                    logged_statements.extend(leaf.statements);
+                } else if repeats_genesis && leaf.entry.leaf.kind.opening_is_public() {
                     // The log already has a genesis, so report a retry of this leaf as a duplicate.
-                    None if opens_log && leaf.entry.leaf.kind.opening_is_public() => {
-                        leaf.publish_key.iter().for_each(|key| {
-                            batch.put_row(Cf::PublishKey, key.0, &PublishState::at(number, LeafIndex(0)));
-                        });
+                    if let Some(key) = leaf.publish_key {
+                        batch.put_row(Cf::PublishKey, key.0, &PublishState::at(number, LeafIndex(0)));
                     }
-                    None => waiting.push(leaf),
+                } else {
+                    waiting.push(leaf);
                 }
             }
-            statements::remove(&mut batch, &stated)?;
-            settled.waiting += usize::from(!waiting.is_empty());
-            if waiting.len() == all {
-                continue;
+            statements::remove(&mut batch, &logged_statements)?;
+
+            if !waiting.is_empty() {
+                outcome.waiting += 1;
             }
-            settled.found += 1;
-            put_queued(&mut batch, row, intake.urgent, waiting);
-            batch.commit()?;
+            if waiting.len() < queued_count {
+                outcome.found += 1;
+                put_queued(&mut batch, row, append.urgent, waiting);
+                batch.commit()?;
+            }
         }
-        Ok(settled)
+        Ok(outcome)
     }
 
     /// Turns each queued publish whose policy decision is no longer valid into a [`ClosedPublish`], frees its idempotency keys, and
-    /// returns the count. `stands` is called in order with each public leaf, and with each decision and its audit part. Key grants
+    /// returns the count. `is_valid` is called in order with each public leaf, and with each decision and its audit part. Key grants
     /// stay queued, because other publishes may use them.
     ///
     /// The writer must be stopped.
-    pub fn take_back_publishes(&self, mut stands: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
+    pub fn take_back_publishes(&self, mut is_valid: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.intakes()?;
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let mut next = next_number(&mut batch, "intake")?;
-        let mut taken = 0;
+        let mut canceller = PublishCanceller { next_row: next_number(&mut batch, "intake")?, cancelled: 0 };
+
         for (row, DurableAppend { urgent, leaves }) in queued {
-            let all = leaves.len();
-            let mut staying = Vec::with_capacity(all);
-            // Whether the last policy decision is no longer valid. The leaves that it permitted follow it, and are dropped too.
-            let mut falls = false;
-            for leaf in leaves {
-                // A history release has a key instead of an object. It is dropped, because the hub repeats it by itself.
-                let is_history = leaf.publish_key.is_some()
-                    && leaf.opening.as_ref().is_some_and(|opening| ReleaseShare::decode(&opening.share).is_ok());
-                let is_decision = leaf.object.is_some() || is_history;
-                if is_decision || leaf.entry.opening.is_some() {
-                    let stands = stands(&leaf.entry, leaf.audit.as_ref());
-                    falls = if is_decision { !stands } else { falls };
-                }
-                match leaf.publish_key {
-                    _ if falls && leaf.object.is_some() => {
-                        put_queued(&mut batch, CLOSED | next, false, vec![leaf]);
-                        (next, taken) = (next + 1, taken + 1);
-                    }
-                    Some(key) if falls => {
-                        taken += usize::from(is_history);
-                        batch.delete(Cf::PublishKey, key.0);
-                        leaf.let_go(&mut batch);
-                    }
-                    _ => staying.push(leaf),
-                }
-            }
-            if staying.is_empty() || staying.len() < all {
-                put_queued(&mut batch, row, urgent, staying);
+            let queued_count = leaves.len();
+            let remaining = canceller.cancel_invalid(&mut batch, leaves, &mut is_valid);
+            if remaining.is_empty() || remaining.len() < queued_count {
+                put_queued(&mut batch, row, urgent, remaining);
             }
         }
-        if taken > 0 {
-            batch.put(Cf::Meta, Key::bytes(b"intake"), next.to_be_bytes());
+
+        if canceller.cancelled > 0 {
+            batch.put(Cf::Meta, Key::bytes(b"intake"), canceller.next_row.to_be_bytes());
             batch.commit()?;
         }
-        Ok(taken)
+        Ok(canceller.cancelled)
     }
 
     /// Unindexes a stored leaf and returns it in prepared form. Its envelope stays, because that is keyed by header digest.
@@ -293,23 +355,37 @@ impl Store {
         number: LogNumber,
         index: LeafIndex,
         entry: Entry,
-        taken: Option<LeafUndoRecord>,
+        undo_record: Option<LeafUndoRecord>,
     ) -> Result<PreparedLeaf> {
         let key = Key::leaf(number, index);
+        // A public opening is already part of the entry.
         let opening = if entry.opening.is_some() { None } else { self.db.get_row(Cf::Opening, &key)? };
         let audit = self.db.get_row(Cf::Audit, &key)?;
         batch.delete(Cf::Opening, &key);
         batch.delete(Cf::Audit, &key);
         Logs::delete_indexes(batch, number, index, &entry.leaf);
-        let (publish_key, object) = taken.map_or((None, None), |taken| (taken.publish_key, taken.object));
-        if let Some(key) = &publish_key {
-            batch.put_row(Cf::PublishKey, key.0, &PublishState::QUEUED);
+
+        let mut leaf = PreparedLeaf {
+            entry,
+            opening,
+            audit,
+            envelope: None,
+            object: None,
+            deliveries: Vec::new(),
+            publish_key: None,
+            statements: Vec::new(),
+        };
+        let Some(undo_record) = undo_record else { return Ok(leaf) };
+
+        // The idempotency key and the object were stored with the leaf's index, which it no longer has.
+        if let Some(publish_key) = undo_record.publish_key {
+            batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::QUEUED);
+            leaf.publish_key = Some(publish_key);
         }
-        let object = object.map_or(Ok(None), |object| self.objects.take_object(batch, &object))?;
-        let envelope = None;
-        let deliveries = Vec::new();
-        let statements = Vec::new();
-        Ok(PreparedLeaf { entry, opening, audit, envelope, object, deliveries, publish_key, statements })
+        if let Some(object) = &undo_record.object {
+            leaf.object = self.objects.take_object(batch, object)?;
+        }
+        Ok(leaf)
     }
 
     /// Finds the idempotency keys and objects of the leaves from `first` on, by a full scan.
@@ -318,25 +394,29 @@ impl Store {
         number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
-        let mut out: BTreeMap<LeafIndex, LeafUndoRecord> = BTreeMap::new();
-        let empty = |index| LeafUndoRecord { index, publish_key: None, object: None };
+        let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> = BTreeMap::new();
+        let empty_record = |index| LeafUndoRecord { index, publish_key: None, object: None };
+
         for row in self.db.scan(Cf::PublishKey, &[], None) {
             let (key, value) = row?;
             let state: PublishState = decode_row(Cf::PublishKey, &value)?;
-            let key = <[u8; 32]>::try_from(&*key).map(PublishKey);
-            let index = state.index.filter(|index| *index >= first && state.log == Some(number.0));
-            if let (Some(index), Ok(key)) = (index, key) {
-                out.entry(index).or_insert_with(|| empty(index)).publish_key = Some(key);
+            let Some(index) = state.index else { continue };
+            let Ok(key_bytes) = <[u8; 32]>::try_from(&*key) else { continue };
+            if index >= first && state.log == Some(number.0) {
+                undo_records.entry(index).or_insert_with(|| empty_record(index)).publish_key =
+                    Some(PublishKey(key_bytes));
             }
         }
+
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             let index = record.object.index;
-            if index >= first && self.logs.number(&record.object.log).is_ok_and(|of| of == number) {
-                out.entry(index).or_insert_with(|| empty(index)).object = Some(record.object);
+            if index >= first && self.logs.number(&record.object.log).is_ok_and(|object_log| object_log == number) {
+                undo_records.entry(index).or_insert_with(|| empty_record(index)).object = Some(record.object);
             }
         }
-        Ok(out)
+
+        Ok(undo_records)
     }
 
     /// Removes the deliveries of the leaves from `first` on from the outbox, and returns them by leaf.
@@ -346,17 +426,17 @@ impl Store {
         number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, Vec<Delivery>>> {
-        let of_these = delivery_number(number, first, 0)..delivery_number(number, LeafIndex(u64::MAX), 0);
-        let mut out: BTreeMap<LeafIndex, Vec<Delivery>> = BTreeMap::new();
+        let number_range = delivery_number(number, first, 0)..delivery_number(number, LeafIndex(u64::MAX), 0);
+        let mut deliveries: BTreeMap<LeafIndex, Vec<Delivery>> = BTreeMap::new();
         for row in self.db.scan(Cf::Outbox, &[], None) {
             let (key, value) = row?;
             let delivery: Delivery = decode_row(Cf::Outbox, &value)?;
-            let is_one = last_number(&key).is_some_and(|number| of_these.contains(&number));
-            if let Some(index) = delivery.index.filter(|_| is_one) {
+            let is_in_range = last_number(&key).is_some_and(|number| number_range.contains(&number));
+            if is_in_range && let Some(index) = delivery.index {
                 batch.delete(Cf::Outbox, &key);
-                out.entry(index).or_default().push(Delivery { index: None, ..delivery });
+                deliveries.entry(index).or_default().push(Delivery { index: None, ..delivery });
             }
         }
-        Ok(out)
+        Ok(deliveries)
     }
 }

@@ -83,36 +83,44 @@ impl Sightings {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut added = BTreeMap::new();
-        let mut kept = BTreeMap::<_, BTreeSet<SightingRowKey>>::new();
+        let mut keys_by_reporter = BTreeMap::<_, BTreeSet<SightingRowKey>>::new();
+
         for sighting in new {
             let name = &sighting.name;
-            let place = sighting.place();
-            if added.contains_key(&name.uuid)
-                || self.db.contains(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?
-            {
+            let row_key = sighting.place();
+            let lookup_key = RowKind::Place.key(name.uuid.as_bytes());
+            if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, &lookup_key)? {
                 continue;
             }
-            let places = match kept.entry((name.event, sighting.reporter)) {
-                Entry::Occupied(places) => places.into_mut(),
-                Entry::Vacant(room) => room.insert(self.places(&name.event, &sighting.reporter)?),
+
+            // Only a reporter's newest sightings of an event are kept. Their keys sort by time.
+            let row_keys = match keys_by_reporter.entry((name.event, sighting.reporter)) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => entry.insert(self.places(&name.event, &sighting.reporter)?),
             };
-            places.insert(place.clone());
-            if places.len() > SIGHTINGS_PER_REPORTER_MAX {
-                match places.pop_first() {
-                    // Skip a sighting older than all kept ones, or resent sightings would keep evicting each other.
-                    Some(oldest) if oldest == place => continue,
-                    oldest => oldest.iter().for_each(|oldest| forget(&mut batch, oldest)),
+            row_keys.insert(row_key.clone());
+            if row_keys.len() > SIGHTINGS_PER_REPORTER_MAX
+                && let Some(oldest) = row_keys.pop_first()
+            {
+                // Skip a sighting older than all kept ones, or resent sightings would keep evicting each other.
+                if oldest == row_key {
+                    continue;
                 }
+                forget(&mut batch, &oldest);
             }
+
             added.insert(name.uuid, *name);
-            batch.put(Cf::Sighting, RowKind::Sighting.key(&place), &sighting.sighting);
-            batch.put(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()), &place);
+            batch.put(Cf::Sighting, RowKind::Sighting.key(&row_key), &sighting.sighting);
+            batch.put(Cf::Sighting, lookup_key, &row_key);
             batch.put(Cf::Sighting, RowKind::due(name), []);
         }
+
         if !added.is_empty() {
             batch.commit()?;
             let mut recent = self.recent_sightings();
-            kept.keys().for_each(|(event, _)| recent.record(*event));
+            for (event, _) in keys_by_reporter.keys() {
+                recent.record(*event);
+            }
         }
         Ok(added.into_values().collect())
     }
@@ -131,8 +139,10 @@ impl Sightings {
 
     /// One sighting.
     pub fn sighting(&self, name: &SightingName) -> Result<Option<Vec<u8>>> {
-        let place = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?;
-        place.map_or(Ok(None), |place| self.db.get(Cf::Sighting, RowKind::Sighting.key(&place)))
+        let Some(row_key) = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))? else {
+            return Ok(None);
+        };
+        self.db.get(Cf::Sighting, RowKind::Sighting.key(&row_key))
     }
 
     /// Up to `limit` sighting names in UUID order, starting at `from`.
@@ -227,9 +237,9 @@ impl Sightings {
     }
 }
 
-fn forget(batch: &mut Batch<'_>, place: &[u8]) {
-    batch.delete(Cf::Sighting, RowKind::Sighting.key(place));
-    if let Some(name) = name_of(place) {
+fn forget(batch: &mut Batch<'_>, row_key: &[u8]) {
+    batch.delete(Cf::Sighting, RowKind::Sighting.key(row_key));
+    if let Some(name) = name_of(row_key) {
         batch.delete(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()));
         batch.delete(Cf::Sighting, RowKind::due(&name));
     }

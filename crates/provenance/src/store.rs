@@ -59,6 +59,7 @@ pub struct Store {
 const PROBE_BYTES: usize = 4_096;
 
 impl Store {
+    /// Builds the parts of a store around an open database. No data keys are attached yet.
     pub(crate) fn on(db: Db) -> Result<Self> {
         let db = Arc::new(db);
         let logs = Arc::new(Logs { db: db.clone(), numbers: load_numbers(&db)?.into(), edges: Mutex::default() });
@@ -68,11 +69,13 @@ impl Store {
             locked_keys: OnceLock::new(),
             unreadable: Mutex::default(),
         });
+
         let catalog =
             Arc::new(Catalog { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog_rows: 0.into() });
         let objects =
             Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
         let queues = Queues { db: db.clone(), logs: logs.clone(), keys: keys.clone(), objects: objects.clone() };
+
         Ok(Self {
             envelopes: Arc::new(Envelopes { db: db.clone(), logs: logs.clone(), keys: keys.clone() }),
             cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone(), observer: OnceLock::new() }),

@@ -11,20 +11,23 @@ use crate::store::Store;
 impl Store {
     /// Deletes unreferenced pieces and chunks that a crash left behind. Must run before anything else uses the store.
     pub(crate) fn sweep_pieces(&self) -> Result<()> {
-        let mut stored = self.pieces_from(&[])?;
+        let mut next_id = self.pieces_from(&[])?;
         let mut chunked = self.db.chunked_payloads()?;
-        if stored.is_none() && chunked.is_empty() {
+        if next_id.is_none() && chunked.is_empty() {
             return Ok(());
         }
-        let named = self.all_named_pieces()?;
-        chunked.retain(|payload| !named.contains(&payload.id));
+
+        let referenced = self.all_named_pieces()?;
+        chunked.retain(|payload| !referenced.contains(&payload.id));
         self.db.delete_chunked(&chunked)?;
+
         let mut batch = self.db.batch();
-        while let Some(id) = stored {
-            if !named.contains(&id) {
+        while let Some(id) = next_id {
+            if !referenced.contains(&id) {
                 batch.delete_pieces(&id);
             }
-            stored = prefix_end(id.as_ref()).map_or(Ok(None), |next| self.pieces_from(&next))?;
+            let Some(next_key) = prefix_end(id.as_ref()) else { break };
+            next_id = self.pieces_from(&next_key)?;
         }
         batch.commit_unsynced()
     }
@@ -36,15 +39,15 @@ impl Store {
     }
 
     fn all_named_pieces(&self) -> Result<BTreeSet<PiecesId>> {
-        let mut named = BTreeSet::new();
+        let mut referenced = BTreeSet::new();
         for row in self.db.scan(Cf::Large, &[], None) {
-            named.insert(decode_row::<PiecesRef>(Cf::Large, &row?.1)?.id);
+            referenced.insert(decode_row::<PiecesRef>(Cf::Large, &row?.1)?.id);
         }
         for row in self.db.scan(Cf::Intake, &[], None) {
             let intake: DurableAppend = decode_row(Cf::Intake, &row?.1)?;
-            named.extend(intake.leaves.iter().flat_map(PreparedLeaf::pieces).map(|pieces| pieces.id));
+            referenced.extend(intake.leaves.iter().flat_map(PreparedLeaf::pieces).map(|pieces| pieces.id));
         }
-        Ok(named)
+        Ok(referenced)
     }
 
     /// Deletes values with a missing piece, so that they are recovered like any lost value. Returns whether leaves in the durable
@@ -61,15 +64,20 @@ impl Store {
             }
         }
         batch.commit()?;
-        let mut queue_is_torn = false;
+
+        self.has_incomplete_queued_leaves()
+    }
+
+    fn has_incomplete_queued_leaves(&self) -> Result<bool> {
+        let mut has_incomplete = false;
         for row in self.db.scan(Cf::Intake, &[], None) {
-            let intake = decode_row::<DurableAppend>(Cf::Intake, &row?.1);
-            let is_whole = |intake: DurableAppend| {
-                intake.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.is_whole(pieces))
+            let is_complete = match decode_row::<DurableAppend>(Cf::Intake, &row?.1) {
+                Ok(append) => append.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.is_whole(pieces)),
+                Err(_) => false,
             };
-            queue_is_torn |= !intake.is_ok_and(is_whole);
+            has_incomplete |= !is_complete;
         }
-        Ok(queue_is_torn)
+        Ok(has_incomplete)
     }
 
     fn is_whole(&self, pieces: &PiecesRef) -> bool {

@@ -45,6 +45,8 @@ impl Store {
         let size = head.head.size;
         self.check_earlier_export(log, &directory.join(CHECKPOINT), &head)?;
         self.claim(log, &directory.join(ORIGIN))?;
+
+        // The content of a file is only computed if an earlier export has not written it.
         let mut files = TileFileWriter { directory, written: 0, kept: 0, folders: BTreeSet::new() };
         for (number, width) in leaf_bundles(size) {
             files.add(&format!("tile/entries/{}", number_path(number, width)), width, || {
@@ -60,7 +62,11 @@ impl Store {
                 self.logs.tree(log)?.tile_bytes(tile.level, tile.index, width)
             })?;
         }
-        files.folders.iter().try_for_each(|folder| sync_folder(folder))?;
+
+        // The checkpoint comes last, so that a reader finds every tile that it covers.
+        for folder in &files.folders {
+            sync_folder(folder)?;
+        }
         write(&directory.join(CHECKPOINT), head.note.as_bytes())?;
         sync_folder(directory)?;
         Ok(TileExport { size, written: files.written, kept: files.kept })
@@ -81,7 +87,7 @@ impl Store {
     fn claim(&self, log: &LogId, path: &Path) -> Result<()> {
         let name = format!("{}\n{log}\n", self.logs.log(log)?.origin);
         match std::fs::read_to_string(path) {
-            Ok(there) if there == name => Ok(()),
+            Ok(existing) if existing == name => Ok(()),
             Ok(_) => Err(StoreError::Foreign { what: "log; export to an empty directory" }),
             Err(error) if error.kind() == ErrorKind::NotFound => write(path, name.as_bytes()),
             Err(error) => Err(StoreError::io(path)(error)),

@@ -135,6 +135,7 @@ pub fn prepare_restore(target: &Lease, directories: &EmbeddedStorePaths<'_>) -> 
     if !side.has_none_of(Cf::ALL.iter().copied().map(MigrationPart::Family).chain([MigrationPart::Fences]))? {
         return Err(MigrateError::TargetInUse);
     }
+
     let Some((_, kek)) = side.rows(MigrationPart::Kek)?.next().transpose()? else { return Ok(()) };
     if std::fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
         return Err(MigrateError::TargetInUse);
@@ -150,6 +151,8 @@ pub fn delete_outdated_fences(directories: &EmbeddedStorePaths<'_>) -> Result<()
     side::delete_fences(directories.fences)
 }
 
+/// Moves a store to another back end. A marker in each database ensures that at no time both can be used, and lets
+/// an interrupted migration be run again.
 fn run(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
@@ -166,25 +169,37 @@ fn run(
         (None, None) if !target.is_empty()? => return Err(MigrateError::TargetInUse),
         // Do not overwrite the target: it may be the only copy of another hub, whose migration was interrupted after verification.
         (None, Some(_)) if target.is_other_hub_than(source)? => return Err(MigrateError::TargetInUse),
-        (None, _) => {
-            source.check_keys()?;
-            let id = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
-            target.db.set_move_state(Some(MigrationMarker::Arriving(id)))?;
-            target.clear()?;
-            copy(source, target, progress)?;
-            let totals = verify(source, target, progress)?;
-            if source.is_restored()? {
-                target.mark_restored()?;
-            }
-            source.db.set_move_state(Some(MigrationMarker::Left(id)))?;
-            totals
-        }
+        (None, _) => copy_and_retire_source(source, target, progress)?,
     };
+
+    // No later erasure would reach the source's keys. Only when they are gone does the target become usable.
     source.delete_data_keys()?;
     target.db.set_move_state(None)?;
     Ok(totals)
 }
 
+/// Copies and verifies the store, and marks the source as moved. The target stays marked as unfinished.
+fn copy_and_retire_source(
+    source: &MigrationSide<'_>,
+    target: &MigrationSide<'_>,
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<MigrationTotals, MigrateError> {
+    source.check_keys()?;
+    let id = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+    target.db.set_move_state(Some(MigrationMarker::Arriving(id)))?;
+    target.clear()?;
+
+    copy(source, target, progress)?;
+    let totals = verify(source, target, progress)?;
+    if source.is_restored()? {
+        target.mark_restored()?;
+    }
+
+    source.db.set_move_state(Some(MigrationMarker::Left(id)))?;
+    Ok(totals)
+}
+
+/// Copies every row to the target, in batches of about [`STEP_BYTES`], and reports progress after each.
 fn copy(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
@@ -194,42 +209,51 @@ fn copy(
     for part in MigrationPart::all() {
         let mut rows = source.rows(part)?.peekable();
         while rows.peek().is_some() {
-            let mut step = Vec::new();
-            let end = done.bytes + STEP_BYTES as u64;
-            while done.bytes < end
+            let mut batch = Vec::new();
+            let batch_end = done.bytes + STEP_BYTES as u64;
+            while done.bytes < batch_end
                 && let Some(row) = rows.next().transpose()?
             {
                 done.add(&row);
-                step.push(row);
+                batch.push(row);
             }
-            target.write(part, &step)?;
+
+            target.write(part, &batch)?;
             progress(MigrationProgress { phase: MigrationPhase::Copying, part: part.name(), done });
         }
     }
+
     target.db.flush()
 }
 
+/// Compares the target with the source, row by row, and returns how much was compared.
 fn verify(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<MigrationTotals, MigrateError> {
     let mut done = MigrationTotals::default();
-    let mut reported = 0;
+    let mut reported_bytes = 0;
     for part in MigrationPart::all() {
         let mut originals = source.rows(part)?;
         let mut copies = target.rows(part)?;
         loop {
+            // Both sides are sorted, and must also end together.
             let original = originals.next().transpose()?;
             if original != copies.next().transpose()? {
                 return Err(MigrateError::Differs { part: part.name() });
             }
-            original.iter().for_each(|row| done.add(row));
-            if done.bytes - reported >= STEP_BYTES as u64 || (original.is_none() && done.bytes > reported) {
-                progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done });
-                reported = done.bytes;
+            if let Some(row) = &original {
+                done.add(row);
             }
-            if original.is_none() {
+
+            let is_part_done = original.is_none();
+            let unreported_bytes = done.bytes - reported_bytes;
+            if unreported_bytes >= STEP_BYTES as u64 || (is_part_done && unreported_bytes > 0) {
+                progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done });
+                reported_bytes = done.bytes;
+            }
+            if is_part_done {
                 break;
             }
         }

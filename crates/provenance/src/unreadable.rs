@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
+use crate::db::Batch;
 use crate::erasure::{DataKeyId, DataKeys};
 use crate::error::{Result, StoreError, if_readable};
 use crate::record::{EncryptedItem, ObjectKeyRecord, ObjectStatus, Queue, QueueNumber};
@@ -36,6 +37,21 @@ pub enum KeyAccess {
     Locked(PathBuf),
 }
 
+/// Which data keys decrypt. Cached by segment, because objects in UUID order hit the segments at random.
+struct IntactSlotCache<'k> {
+    keys: &'k DataKeys,
+    by_segment: HashMap<u64, Vec<bool>>,
+}
+
+impl IntactSlotCache<'_> {
+    fn is_intact(&mut self, id: DataKeyId) -> bool {
+        let segment = id.0 / SLOTS_PER_SEGMENT;
+        let slot = (id.0 % SLOTS_PER_SEGMENT) as usize;
+        let slots = self.by_segment.entry(segment).or_insert_with(|| self.keys.intact_slots(segment));
+        slots.get(slot) == Some(&true)
+    }
+}
+
 impl Store {
     /// Attaches the data keys, or their directory, for an offline check.
     pub fn attach_key_access(&self, access: KeyAccess) {
@@ -52,47 +68,47 @@ impl Store {
         UnreadableCounts { objects, documents: items.len() as u64 - objects }
     }
 
-    /// Checks the data key of every object and document, until `go_on` returns `false`. Also decrypts payloads until one check has
+    /// Checks the data key of every object and document, until `should_continue` returns `false`. Also decrypts payloads until one check has
     /// passed under this key-encryption key, because a slot that was reused after a loss holds a valid but wrong key.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
-    pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<UnreadableCounts> {
-        self.find_unreadable_in_passes(go_on, || {})
+    pub fn find_unreadable(&self, should_continue: impl Fn() -> bool) -> Result<UnreadableCounts> {
+        self.find_unreadable_in_passes(should_continue, || {})
     }
 
     /// Like [`Store::find_unreadable`], but calls `keys_checked` before the much slower check of the payloads.
     pub fn find_unreadable_in_passes(
         &self,
-        go_on: impl Fn() -> bool,
+        should_continue: impl Fn() -> bool,
         keys_checked: impl FnOnce(),
     ) -> Result<UnreadableCounts> {
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
-        // Cache by segment, because objects in UUID order hit the segments at random.
-        let mut intact = HashMap::new();
-        let mut is_intact = |DataKeyId(id)| {
-            let segment = id / SLOTS_PER_SEGMENT;
-            let slot = (id % SLOTS_PER_SEGMENT) as usize;
-            intact.entry(segment).or_insert_with(|| keys.intact_slots(segment)).get(slot) == Some(&true)
-        };
-        for keyed in self.keyed_objects().chain(self.keyed_documents()) {
-            if !go_on() {
+
+        // After one successful check, an intact key proves that its item can be decrypted. Until then, try each item.
+        let mut slots = IntactSlotCache { keys, by_segment: HashMap::new() };
+        for entry in self.keyed_objects().chain(self.keyed_documents()) {
+            if !should_continue() {
                 return Ok(self.unreadable());
             }
-            let (item, id) = keyed?;
+            let (item, id) = entry?;
+            // Even if the key is lost, its id must not be given to another item.
             keys.reserve(id);
-            if !(was_verified && is_intact(id)) {
+            if !was_verified || !slots.is_intact(id) {
                 self.check_item(item)?;
             }
         }
         keys_checked();
+
+        // The items that were skipped above may still have lost their payload.
         if was_verified {
-            self.check_payloads(go_on)?;
+            self.check_payloads(should_continue)?;
         }
-        let found = self.unreadable();
-        let is_verified = found == UnreadableCounts::default();
+
+        let counts = self.unreadable();
+        let is_verified = counts == UnreadableCounts::default();
         if is_verified != was_verified {
             let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
             // If this fails, as on a full disk, the next start decrypts everything again.
@@ -100,7 +116,7 @@ impl Store {
                 tracing::warn!(%error, "cannot record the result of the data key check");
             }
         }
-        Ok(found)
+        Ok(counts)
     }
 
     /// Tries everything unreadable again: it may have been received again or deleted.
@@ -115,8 +131,9 @@ impl Store {
     /// # Errors
     /// A database error; the call can be repeated.
     pub fn discard_unreadable(&self) -> Result<UnreadableCounts> {
-        let found = self.unreadable();
+        let counts = self.unreadable();
         let items = self.keys.unreadable_items().clone();
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for item in &items {
@@ -127,8 +144,19 @@ impl Store {
                 EncryptedItem::Document(queue, number) => queue.delete(&mut batch, *number)?,
             }
         }
-        // Also delete queue entries that were encrypted under a lost key.
-        for queue in Queue::ALL.into_iter().filter(|_| self.keys.data_keys().is_ok()) {
+        if self.keys.data_keys().is_ok() {
+            self.delete_undecryptable_entries(&mut batch)?;
+        }
+        batch.commit()?;
+
+        self.keys.unreadable_items().retain(|item| !items.contains(item));
+        self.db.compact(Cf::Object, &[]);
+        Ok(counts)
+    }
+
+    /// Deletes the queue entries that were encrypted under a lost key.
+    fn delete_undecryptable_entries(&self, batch: &mut Batch<'_>) -> Result<()> {
+        for queue in Queue::ALL {
             for row in self.db.scan(queue.family(), &[], None) {
                 let (key, value) = row?;
                 if self.keys.open_row(queue.family(), &key, value.into_vec())?.is_none() {
@@ -136,10 +164,7 @@ impl Store {
                 }
             }
         }
-        batch.commit()?;
-        self.keys.unreadable_items().retain(|item| !items.contains(item));
-        self.db.compact(Cf::Object, &[]);
-        Ok(found)
+        Ok(())
     }
 
     /// Decrypts all documents or, without the token, checks that their keys exist.
@@ -171,9 +196,9 @@ impl Store {
     }
 
     /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.
-    fn check_payloads(&self, go_on: impl Fn() -> bool) -> Result<()> {
+    fn check_payloads(&self, should_continue: impl Fn() -> bool) -> Result<()> {
         let mut keyed = self.keyed_objects().peekable();
-        while keyed.peek().is_some() && go_on() {
+        while keyed.peek().is_some() && should_continue() {
             let mut items = Vec::new();
             let mut keys = Vec::new();
             for keyed in keyed.by_ref().take(BATCH) {
@@ -181,6 +206,7 @@ impl Store {
                 items.push(item);
                 keys.push(self.logs.object_key(&object)?);
             }
+
             for ((item, key), has_row) in items.into_iter().zip(&keys).zip(self.db.contains_many(Cf::Payload, &keys)?) {
                 if !has_row && !self.db.holds(Cf::Payload, key)? {
                     self.check_item(item)?;
@@ -204,9 +230,10 @@ impl Store {
             let (key, value) = row?;
             let queue = Queue::ALL.into_iter().find(|queue| key.first() == Some(&(*queue as u8)));
             let id = value.first_chunk().map(|id| DataKeyId(u64::from_be_bytes(*id)));
-            let item =
-                queue.zip(last_number(&key)).map(|(queue, number)| EncryptedItem::Document(queue, QueueNumber(number)));
-            item.zip(id).ok_or(StoreError::Inconsistent { what: "document" })
+            let (Some(queue), Some(number), Some(id)) = (queue, last_number(&key), id) else {
+                return Err(StoreError::Inconsistent { what: "document" });
+            };
+            Ok((EncryptedItem::Document(queue, QueueNumber(number)), id))
         })
     }
 }

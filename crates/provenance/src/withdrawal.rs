@@ -34,13 +34,16 @@ impl Store {
     pub fn update(&self, update: WithdrawalBatch) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        for (object, standing) in update.standings {
+        for (object, status) in update.standings {
             let key = self.logs.object_key(&object)?;
             if let Some(record) = self.db.get_row(Cf::Object, &key)? {
-                put_status(&mut batch, &key, record, standing)?;
+                put_status(&mut batch, &key, record, status)?;
             }
         }
+
+        // This destroys the keys at once, so no receipt is stored for an object that can still be read.
         let erased = self.erase_in(&mut batch, &update.erased)?;
+
         for (name, value) in &update.cursors {
             match value {
                 Some(value) => batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?),
@@ -49,16 +52,25 @@ impl Store {
         }
         statements::add(&mut batch, update.statements)?;
         batch.commit()?;
+
+        // An observer may use the store, so the lock is released first.
         drop(commit);
-        update.cursors.iter().for_each(|(name, _)| self.cursors.notify(name));
-        for key in erased.iter().filter(|_| erased.len() <= COMPACTED_AT_ONCE_MAX) {
-            self.db.compact(Cf::Payload, key.as_ref());
-            self.db.compact(Cf::Object, key.as_ref());
+        for (name, _) in &update.cursors {
+            self.cursors.notify(name);
+        }
+
+        // Many objects are left to the background compaction: without their keys, the rows are unreadable anyway.
+        if erased.len() <= COMPACTED_AT_ONCE_MAX {
+            for key in &erased {
+                self.db.compact(Cf::Payload, key.as_ref());
+                self.db.compact(Cf::Object, key.as_ref());
+            }
         }
         Ok(())
     }
 
-    /// Returns the row keys of the objects that had content.
+    /// Destroys the objects' data keys, and adds the deletion of their content to `batch`. Returns the row keys of
+    /// those that had content.
     fn erase_in(&self, batch: &mut Batch<'_>, objects: &[ObjectRef]) -> Result<Vec<Key>> {
         let mut rows = Vec::new();
         let mut data_keys = Vec::new();
@@ -71,6 +83,7 @@ impl Store {
                 rows.push(key);
             }
         }
+
         if !data_keys.is_empty() {
             self.keys.data_keys()?.destroy(&data_keys)?;
         }

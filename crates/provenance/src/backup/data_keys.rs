@@ -21,34 +21,44 @@ pub(super) const REFERENCE: &str = "shared-copy";
 
 /// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
 pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
-    let existing = copies(directory)?;
-    let read = |path: &Path| Ok(read_checksummed(path)?.filter(|file| file.is_intact).map(|file| file.content));
-    let mut chosen = None;
-    for (name, copy) in existing.iter().rev() {
-        if supersedes(keys, copy, read)? {
-            chosen = Some(name.clone());
-            break;
-        }
-    }
-    let mut name = chosen.clone().unwrap_or_else(|| backup.to_owned());
-    while chosen.is_none() && existing.contains_key(&name) {
-        name.push('+');
-    }
+    let name = choose_copy(directory, backup, keys)?;
     let copy = directory.join(COPIES).join(&name);
     create_private(&copy)?;
+
     let mut reference = name;
-    let mut written = 0;
+    let mut written_bytes = 0;
     for (number, path) in segments::list(keys)? {
         let content = fs::read(&path).map_err(StoreError::io(&path))?;
         let target = segments::path(&copy, number);
-        if !read_checksummed(&target)?.is_some_and(|there| there.is_intact && there.content == content) {
+        if !read_checksummed(&target)?.is_some_and(|file| file.is_intact && file.content == content) {
             write_checksummed(&target, &content)?;
-            written += content.len() as u64;
+            written_bytes += content.len() as u64;
         }
         reference.push_str(&format!("\n{number}"));
     }
+
     sync_folder(&directory.join(COPIES))?;
-    Ok((reference, written))
+    Ok((reference, written_bytes))
+}
+
+/// Returns the name of the newest copy that `keys` can overwrite without losing a key, or else an unused name.
+fn choose_copy(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
+    let existing = copies(directory)?;
+    for (name, copy) in existing.iter().rev() {
+        if supersedes(keys, copy, read_if_intact)? {
+            return Ok(name.clone());
+        }
+    }
+
+    let mut name = backup.to_owned();
+    while existing.contains_key(&name) {
+        name.push('+');
+    }
+    Ok(name)
+}
+
+fn read_if_intact(path: &Path) -> Result<Option<Vec<u8>>> {
+    Ok(read_checksummed(path)?.filter(|file| file.is_intact).map(|file| file.content))
 }
 
 /// Lists copies of the data keys that the named backup does not use. Keys erased later are not removed from them.
@@ -65,16 +75,22 @@ pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> 
 pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
     let Some(reference) = read_reference(staged)? else { return Ok(Vec::new()) };
     fs::remove_file(staged.join(REFERENCE)).map_err(StoreError::io(staged))?;
+
+    // The first line names the shared copy, and each further line is the number of a segment.
     let mut lines = reference.lines();
     // Look the name up instead of joining it, to prevent path traversal.
     let Some(copy) = copies(directory)?.remove(lines.next().unwrap_or_default()) else {
         return Ok(vec![directory.join(COPIES)]);
     };
+
     // Include segments created after the backup, so that their slots are not reused.
-    let mut wanted = segments::list(&copy)?;
-    wanted.extend(lines.filter_map(|line| line.parse().ok()).map(|number| (number, segments::path(&copy, number))));
+    let mut segment_paths = segments::list(&copy)?;
+    for number in lines.filter_map(|line| line.parse().ok()) {
+        segment_paths.insert(number, segments::path(&copy, number));
+    }
+
     let mut faulty = Vec::new();
-    for (number, path) in wanted {
+    for (number, path) in segment_paths {
         let file = read_checksummed(&path)?;
         if let Some(file) = &file {
             write_synced(&segments::path(staged, number), &file.content)?;
@@ -89,19 +105,20 @@ pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
 /// Replaces faulty segments in `staged` with those in `live`, if both have the same key-encryption key: a damaged key would otherwise
 /// look like one that `live` has lost. Returns the files that are still faulty.
 pub(super) fn replace_faulty(live: &Path, staged: &Path, faulty: &[PathBuf]) -> Result<Vec<PathBuf>> {
-    let kek = |keys: &Path| read_if_present(&keys.join(crate::erasure::KEK));
-    if kek(live)? != kek(staged)? {
+    let read_kek = |keys: &Path| read_if_present(&keys.join(crate::erasure::KEK));
+    if read_kek(live)? != read_kek(staged)? {
         return Ok(faulty.to_vec());
     }
-    let mut left = Vec::new();
+
+    let mut still_faulty = Vec::new();
     for path in faulty {
         let name = path.file_name().unwrap_or_default();
         match read_if_present(&live.join(name))? {
             Some(segment) => write_synced(&staged.join(name), &segment)?,
-            None => left.push(path.clone()),
+            None => still_faulty.push(path.clone()),
         }
     }
-    Ok(left)
+    Ok(still_faulty)
 }
 
 /// Whether the data keys in `live` make those in `staged` unnecessary.
@@ -133,6 +150,7 @@ fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<O
         }
         compared = true;
     }
+
     // If every old segment is damaged, nothing shows that both directories hold the same keys, so keep the old ones.
     Ok(compared || !damaged)
 }

@@ -71,9 +71,12 @@ impl Store {
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
         let head = self.logs.head(&identity.log)?.map(|head| head.head);
+
         let mut writer = BackupWriter { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
         create_private(&directory.join(POOL))?;
         create_private(&writer.folder)?;
+
+        // The snapshot holds copies of the data keys, so it is removed even if writing fails.
         self.remove_snapshot()?;
         let (layout, written) = match self.db.databases() {
             None => (LAYOUT, self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot))),
@@ -82,9 +85,15 @@ impl Store {
         let written = written.and_then(|()| writer.add_data_keys(&self.snapshot_path().join("erase"), name));
         written.and(self.remove_snapshot())?;
         sync_folder(&directory.join(POOL))?;
-        for (name, folder) in beside.iter().filter(|(name, _)| layout == LAYOUT || !SHARED_FOLDERS.contains(name)) {
-            writer.add_folder(folder, name)?;
+
+        for (folder_name, folder) in beside {
+            let was_read_from_postgres = layout != LAYOUT && SHARED_FOLDERS.contains(folder_name);
+            if !was_read_from_postgres {
+                writer.add_folder(folder, folder_name)?;
+            }
         }
+
+        // The manifest comes last, because it marks the backup as complete.
         let manifest = BackupManifest { layout, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
         manifest.write(&writer.folder)?;
         sync_folder(directory)?;
@@ -109,16 +118,20 @@ impl Store {
             Some(keys) => keys.frozen(|_| Snapshot::begin(databases))?,
             None => Snapshot::begin(databases)?,
         };
+
         let folder = self.snapshot_path();
         snapshot.write_data_keys(&folder.join("erase"))?;
         for file in snapshot.files() {
             let (name, content) = file?;
-            let place = str::from_utf8(&name).ok().and_then(|name| name.split_once('/'));
-            if let Some((of, name)) = place.filter(|(of, name)| SHARED_FOLDERS.contains(of) && !name.contains('/')) {
-                create_private(&folder.join(of))?;
-                write_synced(&folder.join(of).join(name), &content)?;
+            let path_parts = str::from_utf8(&name).ok().and_then(|name| name.split_once('/'));
+            if let Some((parent, name)) =
+                path_parts.filter(|(parent, name)| SHARED_FOLDERS.contains(parent) && !name.contains('/'))
+            {
+                create_private(&folder.join(parent))?;
+                write_synced(&folder.join(parent).join(name), &content)?;
             }
         }
+
         rows::export(&snapshot, |name, content| writer.add_rows(name, content))?;
         snapshot.end()?;
         SHARED_FOLDERS.iter().try_for_each(|name| writer.add_folder(&folder.join(name), name))
@@ -163,7 +176,7 @@ impl BackupWriter<'_> {
         let hash = cresset_protocol::hash::sha256(&[content]);
         let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
-        if !digest(&target).is_ok_and(|there| there == file.digest) {
+        if !digest(&target).is_ok_and(|existing| existing == file.digest) {
             let new = target.with_extension("new");
             write_synced(&new, content)?;
             fs::rename(&new, &target).map_err(StoreError::io(&target))?;
@@ -205,9 +218,10 @@ impl BackupWriter<'_> {
         let file = BackedUpFile { name, bytes, digest: digest(path)?, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
         // A file that an earlier backup left damaged is replaced.
-        if digest(&target).is_ok_and(|there| there == file.digest) {
+        if digest(&target).is_ok_and(|existing| existing == file.digest) {
             return Ok(file);
         }
+
         self.new_bytes += bytes;
         let new = target.with_extension("new");
         if new.exists() {

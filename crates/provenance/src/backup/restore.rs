@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::ids::ConsortiumId;
 use thiserror::Error;
 
-use super::{BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
+use super::{BackedUpFile, BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
 use crate::erasure::RESTORED;
 use crate::error::StoreError;
 use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
@@ -123,6 +123,7 @@ impl StagedRestore {
         if directory.join("fence").exists() {
             return Err(RestoreError::Fence { directory: directory.to_owned() });
         }
+
         let (name, manifest) = match name {
             Some(name) => {
                 let manifest = BackupManifest::read(&directory.join(name));
@@ -130,6 +131,7 @@ impl StagedRestore {
             }
             None => latest(directory)?,
         };
+
         if manifest.identity.consortium != *consortium {
             return Err(RestoreError::OtherConsortium { found: manifest.identity.consortium });
         }
@@ -140,27 +142,41 @@ impl StagedRestore {
         if db.exists() {
             return Err(RestoreError::Occupied { path: db });
         }
+
+        // From here on, an error drops `staged`, which deletes the staging directory.
         let staging = data_dir.join("restoring");
         remove(&staging)?;
         let mut staged = Self { manifest, data_dir: data_dir.to_owned(), staging, faulty_key_files: Vec::new() };
         for file in &staged.manifest.files {
-            let damaged = || RestoreError::Damaged { file: file.name.clone() };
-            let from = file.path(directory, &directory.join(&name));
-            let to = staged.staging.join(&file.name);
-            let folder = to.parent().filter(|_| is_restored(&file.name) && from.is_file()).ok_or_else(damaged)?;
-            create_private(folder)?;
-            copy_synced(&from, &to)?;
-            // Backup media may not keep file modes.
-            fs::set_permissions(&to, fs::Permissions::from_mode(0o600)).map_err(StoreError::io(&to))?;
-            if digest(&to)? != file.digest {
-                return Err(damaged());
-            }
+            staged.copy_and_verify(file, &file.path(directory, &directory.join(&name)))?;
         }
+
+        // A backup of PostgreSQL holds rows, from which the embedded database is built.
         if staged.manifest.layout == LAYOUT_OF_ROWS {
             rows::load(&staged.staging, &staged.manifest.files)?;
         }
         staged.faulty_key_files = data_keys::stage(directory, &staged.staging.join("erase"))?;
         Ok(staged)
+    }
+
+    /// Copies one file of the backup to the staging directory, and checks the copy against the manifest.
+    fn copy_and_verify(&self, file: &BackedUpFile, source: &Path) -> Result<(), RestoreError> {
+        let damaged = || RestoreError::Damaged { file: file.name.clone() };
+        let target = self.staging.join(&file.name);
+        let folder = target.parent().ok_or_else(damaged)?;
+        if !is_restored(&file.name) || !source.is_file() {
+            return Err(damaged());
+        }
+
+        create_private(folder)?;
+        copy_synced(source, &target)?;
+        // Backup media may not keep file modes.
+        fs::set_permissions(&target, fs::Permissions::from_mode(0o600)).map_err(StoreError::io(&target))?;
+
+        if digest(&target)? != file.digest {
+            return Err(damaged());
+        }
+        Ok(())
     }
 
     /// Manifest of the backup.
@@ -178,50 +194,58 @@ impl StagedRestore {
     /// # Errors
     /// I/O errors; the database comes last, so that the restore can be repeated.
     pub fn commit(self) -> Result<RestoreOutcome, RestoreError> {
-        let mut restored = RestoreOutcome {
+        let mut outcome = RestoreOutcome {
             manifest: self.manifest.clone(),
             kept: Vec::new(),
             data_keys: false,
             replaced_keys: None,
             faulty_key_files: Vec::new(),
         };
+
         for name in ["roster", "keys"] {
             // If the directory has changed since the backup, a missing file was removed on purpose.
             if self.differing(name)?.is_empty() {
                 self.add_missing(name)?;
             } else {
-                restored.kept.push(format!("{name}/"));
+                outcome.kept.push(format!("{name}/"));
             }
         }
-        restored.kept.extend(self.differing("national")?.into_iter().map(|file| format!("national/{file}")));
+
+        outcome.kept.extend(self.differing("national")?.into_iter().map(|file| format!("national/{file}")));
         self.add_missing("national")?;
-        self.place_data_keys(&mut restored)?;
+
+        self.place_data_keys(&mut outcome)?;
         sync_folder(&self.data_dir)?;
         self.move_in("db")?;
-        Ok(restored)
+        Ok(outcome)
     }
 
-    /// Prefers keys that survived on disk, because they reflect erasures since the backup.
-    fn place_data_keys(&self, restored: &mut RestoreOutcome) -> Result<(), StoreError> {
+    /// Installs the data keys of the backup, unless the keys that survived on disk make them unnecessary. Those are
+    /// preferred, because they reflect erasures since the backup.
+    fn place_data_keys(&self, outcome: &mut RestoreOutcome) -> Result<(), StoreError> {
         let staged = self.folder("erase");
         let live = self.data_dir.join("erase");
         if !self.manifest.has_data_keys() {
             return Ok(());
         }
+
         let faulty = data_keys::replace_faulty(&live, &staged, &self.faulty_key_files)?;
         if data_keys::is_current(&live, &staged)? {
             return Ok(());
         }
+
+        // The existing directory may hold keys that exist nowhere else, so rename it instead of deleting it.
         if !files_in(&live)?.is_empty() {
             let mut names = (1..).map(|number: u32| live.with_extension(format!("replaced-{number}")));
-            let aside = names.find(|path| !path.exists()).unwrap_or_default();
-            fs::rename(&live, &aside).map_err(StoreError::io(&aside))?;
-            restored.replaced_keys = Some(aside);
+            let unused_path = names.find(|path| !path.exists()).unwrap_or_default();
+            fs::rename(&live, &unused_path).map_err(StoreError::io(&unused_path))?;
+            outcome.replaced_keys = Some(unused_path);
         }
+
         remove(&live)?;
         write_synced(&staged.join(RESTORED), b"")?;
-        restored.data_keys = true;
-        restored.faulty_key_files = faulty;
+        outcome.data_keys = true;
+        outcome.faulty_key_files = faulty;
         self.move_in("erase")
     }
 

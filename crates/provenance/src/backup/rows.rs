@@ -20,8 +20,8 @@ const FILE_BYTES_MEAN: usize = 2 << 20;
 /// Size threshold: a new file is started after the row that exceeds it.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// Serialises the snapshot's rows into backup files, and calls `keep` with each file's name and content.
-pub(super) fn export(snapshot: &Snapshot<'_>, mut keep: impl FnMut(String, &[u8]) -> Result<()>) -> Result<()> {
+/// Serialises the snapshot's rows into backup files, and calls `write_file` with each file's name and content.
+pub(super) fn export(snapshot: &Snapshot<'_>, mut write_file: impl FnMut(String, &[u8]) -> Result<()>) -> Result<()> {
     for cf in Cf::ALL {
         let mut rows = snapshot.rows(*cf).peekable();
         let mut content = Vec::new();
@@ -32,8 +32,9 @@ pub(super) fn export(snapshot: &Snapshot<'_>, mut keep: impl FnMut(String, &[u8]
                 content.extend(length.to_be_bytes());
                 content.extend(part);
             }
+
             if rows.peek().is_none() || content.len() >= FILE_BYTES_MAX || ends_file(&key, key.len() + value.len()) {
-                keep(format!("{FOLDER}/{}.{number}", cf.name()), &content)?;
+                write_file(format!("{FOLDER}/{}.{number}", cf.name()), &content)?;
                 content.clear();
                 number += 1;
             }
@@ -53,6 +54,7 @@ pub(super) fn load(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
     let database = staging.join("db");
     create_private(&database)?;
     let db = Db::open(&database, &StoreOptions::default())?;
+
     for file in files {
         let Some(name) = file.name.strip_prefix(FOLDER).and_then(|name| name.strip_prefix('/')) else { continue };
         let family = name.rsplit_once('.').ok_or_else(damaged)?.0;
@@ -62,20 +64,22 @@ pub(super) fn load(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
         db.load(*cf, &decode(&content).ok_or_else(damaged)?)?;
         fs::remove_file(&path).map_err(StoreError::io(&path))?;
     }
+
     db.flush()?;
     remove(&staging.join(FOLDER))
 }
 
 fn decode(mut content: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
-    fn part<'a>(content: &mut &'a [u8]) -> Option<&'a [u8]> {
+    fn take_field<'a>(content: &mut &'a [u8]) -> Option<&'a [u8]> {
         let (length, rest) = content.split_first_chunk()?;
         let (part, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
         *content = rest;
         Some(part)
     }
+
     let mut rows = Vec::new();
     while !content.is_empty() {
-        rows.push((part(&mut content)?, part(&mut content)?));
+        rows.push((take_field(&mut content)?, take_field(&mut content)?));
     }
     Some(rows)
 }

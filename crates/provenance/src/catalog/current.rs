@@ -79,12 +79,15 @@ impl Catalog {
     ) -> Result<Vec<(ObjectUuid, CurrentVersion)>> {
         let rows = self.db.ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter().peekable();
-        let is_cut = records.len() == limit;
+        let is_truncated = records.len() == limit;
+
         let mut found = Vec::new();
         while let Some(uuid) = records.peek().map(|record| record.object.uuid) {
             let among_these =
-                CurrentVersion::among(std::iter::from_fn(|| records.next_if(|it| it.object.uuid == uuid)));
-            found.push((uuid, if is_cut && records.len() == 0 { self.current(&uuid)? } else { among_these }));
+                CurrentVersion::among(std::iter::from_fn(|| records.next_if(|record| record.object.uuid == uuid)));
+
+            // The limit may have cut off the newest versions of the last object.
+            found.push((uuid, if is_truncated && records.len() == 0 { self.current(&uuid)? } else { among_these }));
         }
         Ok(found)
     }
@@ -96,9 +99,10 @@ impl Catalog {
     /// [`Catalog::with_fork_status`] for many records.
     pub(super) fn with_fork_statuses(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
         let is_admitted = |record: &ObjectRecord| record.standing == ObjectStatus::Admitted;
-        let frozen =
-            self.logs.frozen_among(records.iter().filter(|it| is_admitted(it)).map(|it| it.object.log).collect())?;
-        for record in records.iter_mut().filter(|it| is_admitted(it)) {
+        let logs = records.iter().filter(|record| is_admitted(record)).map(|record| record.object.log);
+        let frozen = self.logs.frozen_among(logs.collect())?;
+
+        for record in records.iter_mut().filter(|record| is_admitted(record)) {
             if frozen.get(&record.object.log).is_some_and(|size| record.object.index.0 >= size.0) {
                 record.standing = ObjectStatus::Held;
             }

@@ -1,6 +1,7 @@
 //! The catalog entry of one stored version: its index terms, and its title and summary encrypted under its data key.
 
-use cresset_protocol::codec;
+mod access;
+
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
@@ -9,10 +10,8 @@ use super::postings::posting;
 use super::runs::{self, PostingRuns, RunId};
 use super::term::{IN_TABLE, OVERFLOW, Term, UNINDEXED};
 use super::term_table::{self, UnitTerms};
-use crate::catalog::Catalog;
-use crate::db::{Batch, Db, decode_row};
-use crate::erasure::{DataKey, EncryptionContext};
-use crate::error::{Result, StoreError, if_readable};
+use crate::db::{Batch, Db};
+use crate::error::Result;
 use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
 
@@ -23,10 +22,6 @@ const TABLE_UNITS_MIN: u32 = 256;
 /// Maximum terms in a version's table, counted once for each unit that has them, so that a queued entry fits a row. A version with
 /// more is always read whole.
 const UNIT_TERMS_MAX: usize = 3 * TERMS_MAX / 2;
-/// A lookup in a term table gives up after one seek or match for this many units, when reading them all costs little more.
-const UNITS_PER_MATCH: usize = 4;
-/// The terms of larger objects are read one row at a time.
-const BATCHED_UNITS_MAX: u64 = 1_024;
 /// Incremented when the set of indexed terms changes. Revision 1 adds words, topics and sectors.
 const REVISION: u8 = 1;
 const TERM_BYTES: usize = 8;
@@ -64,7 +59,7 @@ impl CatalogEntry {
         }
     }
 
-    /// For [`Catalog::add_terms`]: makes a version unindexed, so that it matches every query until it gets a new entry.
+    /// For [`Catalog::add_terms`](super::Catalog::add_terms): makes a version unindexed, so that it matches every query until it gets a new entry.
     pub fn unindexed() -> Self {
         Self { terms: vec![UNINDEXED], ..Self::new(Vec::new(), 0) }
     }
@@ -74,7 +69,7 @@ impl CatalogEntry {
         self.summary = Zeroizing::new(summary);
     }
 
-    /// Attributes the terms that follow to the next unit, for [`Catalog::units_with`]. Call it for every unit in order, or never.
+    /// Attributes the terms that follow to the next unit, for [`Catalog::units_with`](super::Catalog::units_with). Call it for every unit in order, or never.
     pub fn begin_unit(&mut self) {
         if self.unit_terms.units == 0 {
             self.object_terms.clone_from(&self.terms);
@@ -107,7 +102,8 @@ impl CatalogEntry {
         self.terms.sort_unstable();
         self.terms.dedup();
         if self.terms.len() > TERMS_MAX {
-            (self.terms, self.has_overflowed) = (vec![OVERFLOW], true);
+            self.terms = vec![OVERFLOW];
+            self.has_overflowed = true;
         }
     }
 
@@ -120,11 +116,13 @@ impl CatalogEntry {
         {
             return None;
         }
+
         self.object_terms.sort_unstable();
         self.object_terms.dedup();
         taken.pairs.extend(self.object_terms.iter().copied().zip(taken.units..));
         taken.pairs.sort_unstable();
         taken.pairs.dedup();
+
         self.terms = vec![IN_TABLE];
         self.common.clear();
         Some(taken)
@@ -136,10 +134,12 @@ impl CatalogEntry {
         let unit_terms = self.take_unit_terms();
         let modified = Term::modified_since(self.modified.max(object.version.0)).first;
         self.terms.insert(self.terms.partition_point(|term| *term < modified), modified);
+
         self.common.sort_unstable();
         self.common.dedup();
         let is_small = !self.has_overflowed && self.terms.len() <= runs::TERMS_MAX;
         let common = is_small.then(|| encode_terms(&self.common).into());
+
         let entry = StoredEntry {
             terms: encode_terms(&self.terms),
             details: Vec::new(),
@@ -256,28 +256,49 @@ impl StoredEntry {
     }
 }
 
-/// Writes the entries of new versions.
+/// Writes the entries of new versions and indexes their terms. Versions that share a common term share one index
+/// row (a run); every other term gets a row of its own.
 pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -> Result<()> {
-    let mut singles = Vec::new();
-    for entries in entries.chunks(runs::OBJECTS_MAX) {
-        let runs = PostingRuns::new(entries.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
+    let mut single_postings = Vec::new();
+    for chunk in entries.chunks(runs::OBJECTS_MAX) {
+        let runs = PostingRuns::new(chunk.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
         runs.put(batch);
-        for (key, entry) in entries {
-            let replacement = entry.put_unit_terms(batch, key)?;
-            let entry = replacement.as_ref().unwrap_or(entry);
-            let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
-            let id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
-            // An entry that was queued across an upgrade lacks the terms that the upgrade added to stored entries.
-            let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
-            let marker = encode_terms(is_outdated.then_some(UNINDEXED).as_slice());
-            entry.put_rows(batch, key, &[marker.as_slice(), split_terms(&entry.terms).0.as_flattened(), id].concat());
-            let terms = decode_terms(&marker).chain(decode_terms(&entry.terms));
-            singles.extend(terms.filter(|term| !is_in_run(*term)).map(|term| (term, *key)));
+        for (key, entry) in chunk {
+            put_new_entry(batch, key, entry, &runs, &mut single_postings)?;
         }
     }
+
     // Inserting in key order makes better use of the CPU cache.
-    singles.sort_unstable_by_key(|(term, _)| *term);
-    singles.into_iter().for_each(|(term, key)| batch.put(Cf::Index, posting(term, key.as_ref()), []));
+    single_postings.sort_unstable_by_key(|(term, _)| *term);
+    for (term, key) in single_postings {
+        batch.put(Cf::Index, posting(term, key.as_ref()), []);
+    }
+    Ok(())
+}
+
+/// Writes the entry of one new version, and adds the terms that `runs` does not index to `single_postings`.
+fn put_new_entry<'k>(
+    batch: &mut Batch<'_>,
+    key: &'k Key,
+    entry: &StoredEntry,
+    runs: &PostingRuns,
+    single_postings: &mut Vec<(u64, &'k Key)>,
+) -> Result<()> {
+    let replacement = entry.put_unit_terms(batch, key)?;
+    let entry = replacement.as_ref().unwrap_or(entry);
+
+    // The entry records the id of its runs, so that an erasure can find them.
+    let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
+    let run_id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
+
+    // An entry that was queued across an upgrade lacks the terms that the upgrade added to stored entries.
+    let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
+    let marker = if is_outdated { encode_terms(&[UNINDEXED]) } else { Vec::new() };
+    let (encoded_terms, _) = split_terms(&entry.terms);
+    entry.put_rows(batch, key, &[marker.as_slice(), encoded_terms.as_flattened(), run_id].concat());
+
+    let terms = decode_terms(&marker).chain(decode_terms(&entry.terms));
+    single_postings.extend(terms.filter(|term| !is_in_run(*term)).map(|term| (term, key)));
     Ok(())
 }
 
@@ -294,207 +315,52 @@ pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
     Ok(())
 }
 
-/// Removes a version from its runs and deletes its single postings, except those in `kept` or shared with other versions.
-fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> {
+/// Removes a version from its runs and deletes its single postings, except those in `retained_terms` or shared with other versions.
+fn delete_postings(batch: &mut Batch<'_>, key: &Key, retained_terms: &[u8]) -> Result<()> {
     let db = batch.db();
-    let own = row_key(TERMS_ROW, key);
-    let row = db.get(Cf::Summary, &own)?.unwrap_or_default();
-    if let Some(id) = split_terms(&row).1.filter(|_| !batch.deleted_entries.contains(own.as_ref())) {
+    let terms_key = row_key(TERMS_ROW, key);
+    let row = db.get(Cf::Summary, &terms_key)?.unwrap_or_default();
+    if let (_, Some(id)) = split_terms(&row)
+        && !batch.deleted_entries.contains(terms_key.as_ref())
+    {
         runs::remove(batch, key, id, decode_terms(&row))?;
     }
+
     let mut terms: Vec<u64> = decode_terms(&row).collect();
     term_table::remove(batch, key, &mut terms)?;
-    remove_terms(&mut terms, kept);
-    let prefix = own.as_ref().get(..=UUID_BYTES).unwrap_or_default();
-    // Later versions first: during a migration the next one is still unindexed, which ends the search.
+    remove_terms(&mut terms, retained_terms);
+    remove_shared_terms(batch, terms_key.as_ref(), &mut terms)?;
+
+    for term in terms {
+        batch.delete(Cf::Index, posting(term, key.as_ref()));
+    }
+    Ok(())
+}
+
+/// Removes from `terms` those that another version of the object has. All versions share one posting per term.
+fn remove_shared_terms(batch: &Batch<'_>, terms_key: &[u8], terms: &mut Vec<u64>) -> Result<()> {
+    let db = batch.db();
+    let prefix = terms_key.get(..=UUID_BYTES).unwrap_or_default();
     let earlier =
-        db.scan(Cf::Summary, prefix, None).take_while(|row| !row.as_ref().is_ok_and(|(key, _)| **key >= *own.as_ref()));
-    for row in db.scan(Cf::Summary, prefix, Some(own.as_ref())).chain(earlier) {
+        db.scan(Cf::Summary, prefix, None).take_while(|row| !row.as_ref().is_ok_and(|(key, _)| **key >= *terms_key));
+    let later = db.scan(Cf::Summary, prefix, Some(terms_key));
+
+    // Later versions first: during a migration the next one is still unindexed, which ends the search.
+    for row in later.chain(earlier) {
         if terms.is_empty() {
             break;
         }
-        let (other, shared) = row?;
-        if *other != *own.as_ref() && !batch.deleted_entries.contains(&*other) {
-            remove_terms(&mut terms, &shared);
+        let (other_key, other_terms) = row?;
+        if *other_key != *terms_key && !batch.deleted_entries.contains(&*other_key) {
+            remove_terms(terms, &other_terms);
         }
     }
-    terms.into_iter().for_each(|term| batch.delete(Cf::Index, posting(term, key.as_ref())));
     Ok(())
 }
 
 fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
     let (others, _) = split_terms(row);
     terms.retain(|term| others.binary_search(&term.to_be_bytes()).is_err());
-}
-
-impl Catalog {
-    /// The title and summary of a version. `None` if it was erased or its data key is lost.
-    pub fn details(&self, record: &ObjectRecord) -> Result<Option<VersionDetails>> {
-        let Some(id) = record.data_key else { return Ok(None) };
-        let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.logs.object_key(&record.object)?))? else {
-            // The catalog entry is lost or not migrated yet, so use the details in the record itself.
-            return Ok(Some(VersionDetails::take(&mut record.clone())));
-        };
-        let context = details_context(&record.object);
-        let plain = self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.stored(id)?, &context, &sealed));
-        if_readable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
-    }
-
-    /// The details and data key of each version, in two reads. On `None`, call [`Catalog::details`] to learn the cause.
-    pub(crate) fn unlock_each(&self, records: &[&ObjectRecord]) -> Result<Vec<Option<(VersionDetails, DataKey)>>> {
-        let data_keys = self.keys.data_keys()?;
-        let rows = records.iter().map(|record| Ok(details_key(&self.logs.object_key(&record.object)?)));
-        let rows = self.db.get_many(Cf::Summary, &rows.collect::<Result<Vec<_>>>()?)?;
-        let ids: Vec<_> = records.iter().filter_map(|record| record.data_key).collect();
-        let mut keys = data_keys.stored_many(&ids)?.into_iter();
-        let unlock = |(record, sealed): (&&ObjectRecord, Option<Vec<u8>>)| {
-            let key = record.data_key.and_then(|_| keys.next()?)?;
-            let plain = data_keys.open_attached(&key, &details_context(&record.object), &sealed?).ok()?;
-            Some((decode_row(Cf::Summary, &plain).ok()?, key))
-        };
-        Ok(records.iter().zip(rows).map(unlock).collect())
-    }
-
-    /// [`Catalog::details`] of a version whose record is not at hand.
-    pub fn details_of(&self, object: &ObjectRef) -> Result<Option<VersionDetails>> {
-        let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
-        record.map_or(Ok(None), |record| self.details(&record))
-    }
-
-    /// Gives a stored version its title and entry, or replaces them. Does nothing if the version was erased. Not synced.
-    ///
-    /// # Errors
-    /// [`StoreError::DataKeys`] if the data key is lost.
-    pub fn set_catalog_entry(&self, object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()> {
-        let (entry, summary) = entry.into_parts(object);
-        let _commit = self.db.lock_commit();
-        let key = self.logs.object_key(object)?;
-        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        if self.details(&record)?.is_none() {
-            return Ok(());
-        }
-        let details =
-            self.seal_details(&record, &VersionDetails { title, observables: Vec::new(), summary: Some(summary) })?;
-        let mut batch = self.db.batch();
-        if VersionDetails::take(&mut record) != VersionDetails::default() {
-            batch.put_row(Cf::Object, &key, &record);
-        }
-        delete_postings(&mut batch, &key, &entry.terms)?;
-        let entry = entry.put_unit_terms(&mut batch, &key)?.unwrap_or(entry);
-        StoredEntry { details, ..entry }.put(&mut batch, &key);
-        batch.commit_unsynced()
-    }
-
-    /// Adds terms to stored versions. Skips a version that was erased or replaced since its record was read. Not synced.
-    pub fn add_terms(&self, additions: &[(ObjectRecord, CatalogEntry)]) -> Result<()> {
-        let keys = additions.iter().map(|(record, _)| self.logs.object_key(&record.object));
-        let keys = keys.collect::<Result<Vec<_>>>()?;
-        let _commit = self.db.lock_commit();
-        let stored = self.db.get_many(Cf::Object, &keys)?;
-        let mut batch = self.db.batch();
-        for (((record, entry), key), stored) in additions.iter().zip(&keys).zip(stored) {
-            let stored = stored.map(|row| decode_row::<ObjectRecord>(Cf::Object, &row)).transpose()?;
-            if stored.is_none_or(|stored| stored.data_key != record.data_key) {
-                continue;
-            }
-            let Some(row) = self.db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { continue };
-            let mut terms = entry.terms.clone();
-            remove_terms(&mut terms, &row);
-            if terms.is_empty() {
-                continue;
-            }
-            terms.iter().for_each(|term| batch.put(Cf::Index, posting(*term, key.as_ref()), []));
-            terms.extend(decode_terms(&row));
-            terms.sort_unstable();
-            terms.dedup();
-            let mut merged = encode_terms(&terms);
-            merged.extend(split_terms(&row).1.into_iter().flatten());
-            batch.put(Cf::Summary, row_key(TERMS_ROW, key), merged);
-        }
-        batch.commit_unsynced()
-    }
-
-    /// Whether a version is not indexed yet, and so matches every query.
-    pub fn is_unindexed(&self, object: &ObjectRef) -> Result<bool> {
-        Ok(StoredEntry::read(&self.db, &self.logs.object_key(object)?)?.is_some_and(|entry| entry.is_unindexed()))
-    }
-
-    /// Moves title and observables out of a new record into its entry.
-    pub(crate) fn seal_entry(
-        &self,
-        key: &DataKey,
-        record: &mut ObjectRecord,
-        entry: Option<CatalogEntry>,
-    ) -> Result<StoredEntry> {
-        let (entry, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
-        let plain = Zeroizing::new(codec::encode(&VersionDetails { summary, ..VersionDetails::take(record) }));
-        let details = self.keys.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
-        Ok(match entry {
-            Some(entry) => StoredEntry { details, ..entry },
-            None => StoredEntry::unindexed(details),
-        })
-    }
-
-    /// Encrypts details under the data key of a stored record.
-    pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &VersionDetails) -> Result<Vec<u8>> {
-        let keys = self.keys.data_keys()?;
-        let key = keys.stored(record.data_key.ok_or(StoreError::Erased)?)?;
-        keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
-    }
-
-    /// Keeps the records that have a term from each group, or whose terms are lost.
-    pub(super) fn with_terms(&self, records: Vec<ObjectRecord>, groups: &[&[Term]]) -> Result<Vec<ObjectRecord>> {
-        if groups.is_empty() {
-            return Ok(records);
-        }
-        let mut matches = Vec::with_capacity(records.len());
-        // The row of a large object takes megabytes.
-        for together in records.chunk_by(|a, b| a.units.max(b.units) <= BATCHED_UNITS_MAX) {
-            let keys = together.iter().map(|record| Ok(row_key(TERMS_ROW, &self.logs.object_key(&record.object)?)));
-            let rows = self.db.get_many(Cf::Summary, &keys.collect::<Result<Vec<_>>>()?)?;
-            for (record, row) in together.iter().zip(rows) {
-                matches.push(row.map_or(Ok(true), |row| self.may_have_all(record, &row, groups))?);
-            }
-        }
-        Ok(records.into_iter().zip(matches).filter_map(|(record, is_match)| is_match.then_some(record)).collect())
-    }
-
-    fn may_have_all(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
-        for terms in groups.iter().filter(|terms| !terms.iter().any(|term| has_term(row, *term))) {
-            if !is_in_table(row) || self.table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// The ascending positions of the units of a version that may have any of the terms; see [`CatalogEntry::begin_unit`].
-    ///
-    /// `None` if the caller has to look at all units: the version is small, unindexed or from an earlier release, or much of it matches.
-    pub fn units_with(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
-        if record.units < u64::from(TABLE_UNITS_MIN) {
-            return Ok(None);
-        }
-        let Some(mut positions) = self.table_positions(record, terms)? else { return Ok(None) };
-        positions.retain(|position| (*position as u64) < record.units);
-        // A repair leaves an incomplete table in place, and makes the version unindexed.
-        let row = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
-        Ok(row.is_some_and(|row| is_in_table(&row)).then_some(positions))
-    }
-
-    fn table_positions(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
-        let limit = record.units as usize / UNITS_PER_MATCH;
-        term_table::positions(&self.db, &self.logs.object_key(&record.object)?, terms, limit)
-    }
-
-    /// Whether a version was modified at or after a time.
-    pub(super) fn is_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
-        if record.object.version.0 >= time {
-            return Ok(true);
-        }
-        let terms = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
-        Ok(terms.is_none_or(|terms| has_term(&terms, Term::modified_since(time))))
-    }
 }
 
 pub(crate) fn details_key(object: &Key) -> Key {
@@ -514,9 +380,9 @@ fn decode_terms(row: &[u8]) -> impl Iterator<Item = u64> {
 }
 
 fn split_terms(row: &[u8]) -> (&[[u8; TERM_BYTES]], Option<&RunId>) {
-    match row.split_last_chunk().filter(|_| !row.len().is_multiple_of(TERM_BYTES)) {
-        Some((terms, id)) => (terms.as_chunks().0, Some(id)),
-        None => (row.as_chunks().0, None),
+    match row.split_last_chunk() {
+        Some((terms, id)) if !row.len().is_multiple_of(TERM_BYTES) => (terms.as_chunks().0, Some(id)),
+        _ => (row.as_chunks().0, None),
     }
 }
 
@@ -528,12 +394,6 @@ fn has_term(row: &[u8], term: Term) -> bool {
     let (terms, _) = split_terms(row);
     let first = terms.get(terms.partition_point(|held| u64::from_be_bytes(*held) < term.first));
     first.is_some_and(|held| term.contains(u64::from_be_bytes(*held)))
-}
-
-/// Omits the leaf index, which is not yet known when this hub's own object is encrypted.
-fn details_context(object: &ObjectRef) -> EncryptionContext {
-    let ObjectRef { uuid, version, log, .. } = object;
-    EncryptionContext::new(&[b"details", uuid.as_bytes(), &version.0.to_be_bytes(), log.as_bytes()])
 }
 
 #[cfg(test)]

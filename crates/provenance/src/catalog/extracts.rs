@@ -111,6 +111,8 @@ impl Catalog {
             let read = move || self.extract_pages(kind, since).all(|page| sender.send(page).is_ok());
             let thread = std::thread::Builder::new().name("extract-scan".to_owned());
             thread.spawn_scoped(scope, read).map_err(StoreError::io(self.db.path()))?;
+
+            // Returning drops the receiver, which ends the reading thread.
             for page in pages {
                 for (id, plain) in page? {
                     if !visit(id, &plain)? {
@@ -127,6 +129,8 @@ impl Catalog {
         if new.is_empty() && obsolete.is_empty() {
             return Ok(());
         }
+
+        // Encrypt before taking the commit lock. A version whose key is gone is skipped.
         let data_keys = self.keys.data_keys()?;
         let keys = data_keys.stored_many(&Vec::from_iter(new.iter().map(|(_, id, _)| id.data_key)))?;
         let mut sealed = Vec::with_capacity(new.len());
@@ -136,13 +140,20 @@ impl Catalog {
             sealed.push((*id, data_keys.seal_attached(&key, &id.context(), plain)?));
             objects.push(self.logs.object_key(object)?);
         }
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        obsolete.iter().for_each(|id| batch.delete(Cf::Extract, id.key()));
-        for ((id, sealed), row) in sealed.into_iter().zip(self.db.get_many(Cf::Object, &objects)?) {
-            let record = row.map(|row| decode_row::<ObjectRecord>(Cf::Object, &row)).transpose()?;
-            if record.and_then(|record| ExtractId::of(id.kind, &record)) == Some(id) {
-                batch.put(Cf::Extract, id.key(), sealed);
+        for id in obsolete {
+            batch.delete(Cf::Extract, id.key());
+        }
+
+        // Read the records again under the lock: erasing or replacing a version changes the id of its extract.
+        let rows = self.db.get_many(Cf::Object, &objects)?;
+        for ((id, ciphertext), row) in sealed.into_iter().zip(rows) {
+            let Some(row) = row else { continue };
+            let record: ObjectRecord = decode_row(Cf::Object, &row)?;
+            if ExtractId::of(id.kind, &record) == Some(id) {
+                batch.put(Cf::Extract, id.key(), ciphertext);
             }
         }
         batch.commit_unsynced()
@@ -239,6 +250,7 @@ mod tests {
             assert_eq!(scanned, ids[..wanted]);
         }
         let fail = |_: ExtractId, _: &[u8]| Err(StoreError::Inconsistent { what: "test" });
-        assert!(store.catalog.scan_extracts(1, UnixSeconds(0), fail).is_err());
+        let outcome = store.catalog.scan_extracts(1, UnixSeconds(0), fail);
+        assert!(matches!(outcome, Err(StoreError::Inconsistent { what: "test" })));
     }
 }

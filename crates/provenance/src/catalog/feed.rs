@@ -91,8 +91,12 @@ impl StoredChange {
     fn all_of(row: Result<Row>) -> Vec<Result<Self>> {
         let entries = row.and_then(|(key, value)| {
             let (entries, rest) = value.as_chunks::<ENTRY_BYTES>();
-            let before = last_number(&key).and_then(|last| last.checked_sub(entries.len() as u64));
-            let before = before.filter(|_| rest.is_empty() && !entries.is_empty()).ok_or(INVALID)?;
+            if !rest.is_empty() || entries.is_empty() {
+                return Err(INVALID);
+            }
+
+            // The key holds the number of the row's last entry.
+            let before = last_number(&key).and_then(|last| last.checked_sub(entries.len() as u64)).ok_or(INVALID)?;
             Ok(entries.iter().zip(before + 1..).map(|(bytes, number)| Ok(Self { number, bytes: *bytes })).collect())
         });
         entries.unwrap_or_else(|error| vec![Err(error)])
@@ -137,9 +141,10 @@ pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSe
 }
 
 fn head(db: &Db) -> Result<ChangePosition> {
-    let last =
-        db.scan_back(Cf::Change, &[], None).next().and_then(|row| StoredChange::all_of(row).pop()).transpose()?;
-    Ok(last.map(|entry| ChangePosition { number: entry.number, time: entry.time() }).unwrap_or_default())
+    let Some(row) = db.scan_back(Cf::Change, &[], None).next() else { return Ok(ChangePosition::default()) };
+    let Some(last) = StoredChange::all_of(row).pop() else { return Ok(ChangePosition::default()) };
+    let last = last?;
+    Ok(ChangePosition { number: last.number, time: last.time() })
 }
 
 fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<StoredChange>> {
@@ -197,6 +202,7 @@ impl Catalog {
             self.count_catalog_rows(chunk.len());
             items.append(&mut self.with_records(&chunk)?);
         }
+
         let more = items.len() == limit && entries.next().transpose()?.is_some();
         Ok(Page { items, next, more })
     }
@@ -207,9 +213,10 @@ impl Catalog {
         let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
         let records = self.with_fork_statuses(records.collect::<Result<_>>()?)?;
+
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
         let pairs = present.zip(records).filter(|(entry, record)| !entry.is_of_earlier_copy(record));
-        pairs.map(|(it, record)| Ok(Change { cursor: Cursor(it.number), kind: it.kind()?, record })).collect()
+        pairs.map(|(entry, record)| Ok(Change { cursor: Cursor(entry.number), kind: entry.kind()?, record })).collect()
     }
 
     /// The position after the newest change.

@@ -48,10 +48,13 @@ struct PostingList {
 impl PostingList {
     fn seek(&mut self, catalog: &Catalog, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
         self.buffer.drain(..self.buffer.partition_point(|uuid| uuid < target));
-        if let Some(term) = self.term.filter(|_| self.buffer.is_empty()) {
+        if self.buffer.is_empty()
+            && let Some(term) = self.term
+        {
             let from = posting(term.first, AFTER_RUNS.max(*target).as_bytes()).to_vec();
             let Postings { uuids, rest, .. } = catalog.read(Cf::Index, (from, keys_of(term).1), ROWS)?;
-            (self.buffer, self.term) = (uuids.into(), rest.map(|_| term));
+            self.buffer = uuids.into();
+            self.term = rest.map(|_| term);
         }
         Ok(self.buffer.front().copied())
     }
@@ -75,24 +78,33 @@ pub(super) struct PostingGroup {
 }
 
 impl PostingGroup {
+    /// Creates the group of the objects that have any of `terms`, and reads the first postings of each term.
     pub(super) fn of_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
         let terms = with_markers(terms);
         let mut group = Self::new(Cf::Index);
         let mut has_range = false;
-        for terms in terms.chunks(TERMS_AT_ONCE) {
-            for (term, Postings { uuids, rest, .. }) in terms.iter().zip(catalog.read_terms(terms, FIRST_ROWS)?) {
+        for chunk in terms.chunks(TERMS_AT_ONCE) {
+            for (term, Postings { uuids, rest, .. }) in chunk.iter().zip(catalog.read_terms(chunk, FIRST_ROWS)?) {
                 group.collected.extend(uuids);
                 let Some((from, end)) = rest else { continue };
+
+                // The postings of a range of terms are not in UUID order, so all must be read before any is used.
                 if term.first < term.last {
                     has_range = true;
                     group.unread.push((from, end));
                     continue;
                 }
-                let singles = posting(term.first, AFTER_RUNS.as_bytes()).to_vec();
-                group.unread.extend((from < singles).then_some((from, singles)));
+
+                // The same holds for a term's multi-object rows (runs). The rows after them are ordered, and are
+                // read on demand.
+                let end_of_runs = posting(term.first, AFTER_RUNS.as_bytes()).to_vec();
+                if from < end_of_runs {
+                    group.unread.push((from, end_of_runs));
+                }
                 group.add(PostingList { buffer: VecDeque::new(), term: Some(*term) });
             }
         }
+
         group.terms = terms;
         group.read(catalog, if has_range { RANGE_ROWS } else { 0 })?;
         Ok(group)
@@ -143,8 +155,8 @@ impl PostingGroup {
         self.read(catalog, rejected * ROWS_PER_REJECTION)
     }
 
-    fn read(&mut self, catalog: &Catalog, allowed: usize) -> Result<()> {
-        while self.debt < allowed
+    fn read(&mut self, catalog: &Catalog, row_budget: usize) -> Result<()> {
+        while self.debt < row_budget
             && self.collected.len() < COLLECTED_MAX
             && let Some(range) = self.unread.pop()
         {
@@ -153,7 +165,8 @@ impl PostingGroup {
             self.collected.extend(uuids);
             self.unread.extend(rest);
         }
-        self.debt = self.debt.saturating_sub(allowed);
+        self.debt = self.debt.saturating_sub(row_budget);
+
         if !self.is_open() && !self.collected.is_empty() {
             let mut uuids = std::mem::take(&mut self.collected);
             uuids.sort_unstable();
@@ -200,31 +213,37 @@ fn keys_of(term: Term) -> KeyRange {
     (term.first.to_be_bytes().to_vec(), range_end(&term.last.to_be_bytes()))
 }
 
+/// Maps each term to the numbers of the groups that have it. The wildcards belong to every group.
+fn index_groups_by_term(groups: &[Vec<Term>]) -> BTreeMap<Term, Vec<usize>> {
+    let mut groups_by_term = BTreeMap::from([(Term::WILDCARDS, Vec::from_iter(0..groups.len()))]);
+    for (number, terms) in groups.iter().enumerate() {
+        for term in terms {
+            groups_by_term.entry(*term).or_default().push(number);
+        }
+    }
+    groups_by_term
+}
+
 impl Catalog {
     /// For each group of terms, the objects of which some version may have one of them. Unindexed objects are in every set.
     /// `None` for a group that matches too much to hold in memory; [`Catalog::scan`] has no such limit.
     pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>> {
-        let mut users: BTreeMap<Term, Vec<usize>> =
-            BTreeMap::from([(Term::WILDCARDS, Vec::from_iter(0..groups.len()))]);
-        for (number, terms) in groups.iter().enumerate() {
-            terms.iter().for_each(|term| users.entry(*term).or_default().push(number));
-        }
-        let mut found = vec![Some(BTreeSet::new()); groups.len()];
-        let mut room = COLLECTED_MAX;
-        let (terms, users): (Vec<_>, Vec<_>) = users.into_iter().unzip();
-        for (terms, users) in terms.chunks(TERMS_AT_ONCE).zip(users.chunks(TERMS_AT_ONCE)) {
-            for (Postings { mut uuids, mut rest, .. }, users) in
-                self.read_terms(terms, FIRST_ROWS)?.into_iter().zip(users)
-            {
-                while let Some(range) = rest.take_if(|_| uuids.len() * users.len() <= room) {
-                    let more = self.read(Cf::Index, range, ROWS * 8)?;
-                    uuids.extend(more.uuids);
-                    rest = more.rest;
-                }
-                let fits = uuids.len() * users.len() <= room;
-                room = room.saturating_sub(uuids.len() * users.len());
-                for number in users {
-                    match found.get_mut(*number) {
+        // A term is read once, however many groups have it.
+        let (terms, groups_by_term): (Vec<_>, Vec<_>) = index_groups_by_term(groups).into_iter().unzip();
+        let mut candidates = vec![Some(BTreeSet::new()); groups.len()];
+        let mut capacity = COLLECTED_MAX;
+
+        for (term_chunk, groups_chunk) in terms.chunks(TERMS_AT_ONCE).zip(groups_by_term.chunks(TERMS_AT_ONCE)) {
+            let first_postings = self.read_terms(term_chunk, FIRST_ROWS)?;
+            for (postings, group_numbers) in first_postings.into_iter().zip(groups_chunk) {
+                // Each group gets its own copy of the UUIDs.
+                let uuids = self.read_remaining_uuids(postings, group_numbers.len(), capacity)?;
+                let needed = uuids.len() * group_numbers.len();
+                let fits = needed <= capacity;
+                capacity = capacity.saturating_sub(needed);
+
+                for number in group_numbers {
+                    match candidates.get_mut(*number) {
                         Some(Some(set)) if fits => set.extend(&uuids),
                         Some(set) => *set = None,
                         None => {}
@@ -232,7 +251,20 @@ impl Catalog {
                 }
             }
         }
-        Ok(found)
+        Ok(candidates)
+    }
+
+    /// Reads the rest of a term's postings. Stops early once `copies` copies of them exceed `capacity`.
+    fn read_remaining_uuids(&self, postings: Postings, copies: usize, capacity: usize) -> Result<Vec<ObjectUuid>> {
+        let Postings { mut uuids, mut rest, .. } = postings;
+        while uuids.len() * copies <= capacity
+            && let Some(range) = rest
+        {
+            let more = self.read(Cf::Index, range, ROWS * 8)?;
+            uuids.extend(more.uuids);
+            rest = more.rest;
+        }
+        Ok(uuids)
     }
 
     /// Like [`Catalog::candidates`] for single terms, but stops with `None` for a term that matches more than `limit` objects.
@@ -301,7 +333,11 @@ impl Catalog {
                 let listed = listed.ok_or(StoreError::Inconsistent { what: "index" })?;
                 uuids.extend(listed.as_chunks().0.iter().copied().map(ObjectUuid));
             }
-            let rest = rows.last().filter(|_| rows.len() == limit).map(|(key, _)| ([&**key, &[0]].concat(), end));
+
+            let rest = match rows.last() {
+                Some((key, _)) if rows.len() == limit => Some(([&**key, &[0]].concat(), end)),
+                _ => None,
+            };
             found.push(Postings { uuids, rows: rows.len(), rest });
         }
         Ok(found)

@@ -28,22 +28,29 @@ fn complete_entry(db: &Db, key: &Key) -> Result<Option<StoredEntry>> {
 pub(crate) fn indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
     term_table::put_postings(db)?;
+
     let mut batch = db.batch();
     let mut progress = ProgressLogger::new("registering objects in the catalog");
     for row in db.scan(Cf::Object, &[], None) {
         let (key, value) = row?;
+        let key = Key::bytes(&key);
         // `fsck` reports a record that cannot be read.
-        let (key, Ok(record)) = (Key::bytes(&key), decode_row::<ObjectRecord>(Cf::Object, &value)) else { continue };
+        let Ok(record) = decode_row::<ObjectRecord>(Cf::Object, &value) else { continue };
+
         batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
+        // An erased version has no data key, and no entry.
         if record.data_key.is_some() {
             let entry = complete_entry(db, &key)?;
             entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(&mut batch, &key);
         }
+
         progress.step();
         if batch.bytes() >= BATCH_BYTES {
             std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
         }
     }
+
+    // Remove the rows of the time index whose object no longer exists.
     for row in db.scan(Cf::ObjectByTime, &[], None) {
         let (key, _) = row?;
         if !db.contains(Cf::Object, object_key(&key))? {
@@ -61,24 +68,29 @@ pub(crate) fn clear_feed(batch: &mut Batch<'_>) {
 
 /// Fills an emptied feed with the state of every version, in the order of storing. Continues where it was interrupted.
 pub(crate) fn resume_feed(db: &Db) -> Result<()> {
-    let Some(done) = db.get(Cf::Meta, FEED_PROGRESS)? else { return Ok(()) };
+    let Some(last_key) = db.get(Cf::Meta, FEED_PROGRESS)? else { return Ok(()) };
     let mut batch = db.batch();
     let mut progress = ProgressLogger::new("writing the change feed");
-    for row in db.scan(Cf::ObjectByTime, &[], Some(&[done.as_slice(), &[0]].concat())) {
-        let (by_time, _) = row?;
-        let key = Key::bytes(object_key(&by_time));
+
+    // Appending a zero byte gives the first key after the last one that was processed.
+    let resume_at = [last_key.as_slice(), &[0]].concat();
+    for row in db.scan(Cf::ObjectByTime, &[], Some(&resume_at)) {
+        let (time_key, _) = row?;
+        let key = Key::bytes(object_key(&time_key));
         let record = db.get(Cf::Object, &key)?.and_then(|row| decode_row::<ObjectRecord>(Cf::Object, &row).ok());
         if let Some(record) = record
             && let Some(kind) = ChangeKind::of(&record)
         {
             feed::append(&mut batch, &[(kind, &key, record.stored)])?;
         }
+
         progress.step();
         if batch.bytes() >= BATCH_BYTES {
-            batch.put(Cf::Meta, FEED_PROGRESS, by_time);
+            batch.put(Cf::Meta, FEED_PROGRESS, time_key);
             std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
         }
     }
+
     batch.delete(Cf::Meta, FEED_PROGRESS);
     batch.commit()
 }

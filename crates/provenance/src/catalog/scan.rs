@@ -98,6 +98,7 @@ impl Catalog {
         for terms in &query.terms {
             groups.push(PostingGroup::of_terms(self, terms)?);
         }
+
         let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(*query.uuids.start());
         let read_at = Instant::now();
         Ok(CatalogScan { catalog: self, query, groups, next, batch: FIRST_BATCH, ready: VecDeque::new(), read_at })
@@ -126,6 +127,7 @@ impl CatalogScan<'_> {
                 return Ok(Some(record));
             }
         }
+
         while self.ready.is_empty()
             && let Some(from) = self.next.take()
         {
@@ -140,15 +142,21 @@ impl CatalogScan<'_> {
         let mut records = Vec::new();
         self.catalog.count_catalog_rows(count);
         for record in candidates.into_iter().filter_map(CurrentVersion::live) {
-            records.extend(self.catalog.accepts(&self.query, &record)?.then_some(record));
+            if self.catalog.accepts(&self.query, &record)? {
+                records.push(record);
+            }
         }
+
         let open = self.groups.iter().filter(|group| group.is_open() && !group.terms.is_empty());
         let records = self.catalog.with_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))?;
         for group in &mut self.groups {
             group.read_on(self.catalog, count - records.len())?;
         }
-        (self.next, self.batch) = (next, BATCH_MAX.min(2 * self.batch));
-        (self.ready, self.read_at) = (records.into(), Instant::now());
+
+        self.next = next;
+        self.batch = BATCH_MAX.min(2 * self.batch);
+        self.ready = records.into();
+        self.read_at = Instant::now();
         Ok(())
     }
 
@@ -159,6 +167,7 @@ impl CatalogScan<'_> {
             let next = found.last().and_then(|(last, _)| self.after(last));
             return Ok((found.into_iter().map(|(_, current)| current).collect(), next));
         }
+
         let mut uuids = Vec::new();
         let mut next = Some(from);
         while uuids.len() < self.batch

@@ -64,9 +64,11 @@ impl TermHasher<'_> {
             mac.update(&[kind, filled]);
             mac.update(value);
             for byte in mac.sign().as_ref().iter().take((*width).min(TERM_HASH_BYTES - usize::from(filled))) {
-                (key, filled) = (key << 8 | u64::from(*byte), filled + 1);
+                key = key << 8 | u64::from(*byte);
+                filled += 1;
             }
         }
+
         let open_bits = HASH_BITS - 8 * u32::from(filled);
         let first = key << open_bits;
         Term { first, last: first | ((1 << open_bits) - 1) }

@@ -94,20 +94,29 @@ impl Catalog {
         after: Option<TimePosition>,
     ) -> Result<TimeScan<'_>> {
         let open = query.terms.iter().map(|terms| PostingGroup::unordered(self, terms)).collect::<Result<Vec<_>>>()?;
-        let candidates = query.terms.iter().any(Vec::is_empty).then(Vec::new);
-        let at = |time: &u64, byte: u8| TimePosition { stored: UnixSeconds(*time), uuid: ObjectUuid([byte; 16]) };
-        let rows = match direction {
+        // No object has a term of an empty group.
+        let has_empty_group = query.terms.iter().any(Vec::is_empty);
+        let candidates = if has_empty_group { Some(Vec::new()) } else { None };
+
+        let rows = self.scan_time_index(&query, direction, after);
+        let plan = ScanPlan::Walk(Box::new(rows));
+        Ok(TimeScan { catalog: self, query, direction, open, candidates, plan, last: after, walked: 0 })
+    }
+
+    /// Opens the time index at the start of the query's period, or at `after` if that is further along.
+    fn scan_time_index(&self, query: &CatalogQuery, direction: ScanDirection, after: Option<TimePosition>) -> Rows<'_> {
+        match direction {
             ScanDirection::NewestFirst => {
-                let from = after.into_iter().fold(at(query.stored.end(), u8::MAX), TimePosition::min);
+                let newest = TimePosition { stored: UnixSeconds(*query.stored.end()), uuid: ObjectUuid([u8::MAX; 16]) };
+                let from = after.unwrap_or(newest).min(newest);
                 self.db.scan_back(Cf::ObjectByTime, &[], Some(from.key().then(&LAST_VERSION).as_ref()))
             }
             ScanDirection::OldestFirst => {
-                let from = after.into_iter().fold(at(query.stored.start(), 0), TimePosition::max);
+                let oldest = TimePosition { stored: UnixSeconds(*query.stored.start()), uuid: ObjectUuid([0; 16]) };
+                let from = after.unwrap_or(oldest).max(oldest);
                 self.db.scan(Cf::ObjectByTime, &[], Some(from.key().as_ref()))
             }
-        };
-        let plan = ScanPlan::Walk(Box::new(rows));
-        Ok(TimeScan { catalog: self, query, direction, open, candidates, plan, last: after, walked: 0 })
+        }
     }
 }
 
@@ -116,9 +125,11 @@ impl TimeScan<'_> {
     pub fn next_batch(&mut self, limit: usize) -> Result<Option<Vec<ObjectRecord>>> {
         self.choose_plan()?;
         let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };
+
         let catalog = self.catalog;
         let mut records = Vec::new();
-        for (position, current) in positions.iter().zip(self.currents(positions.iter().map(|it| it.uuid))?) {
+        let versions = self.currents(positions.iter().map(|position| position.uuid))?;
+        for (position, current) in positions.iter().zip(versions) {
             // The time index also has older versions.
             if let Some(record) = current.live().filter(|record| TimePosition::of(record) == *position)
                 && catalog.accepts(&self.query, &record)?
@@ -126,6 +137,7 @@ impl TimeScan<'_> {
                 records.push(record);
             }
         }
+
         let open = Vec::from_iter(self.open.iter().map(|group| group.terms.as_slice()));
         let records = catalog.with_terms(records, &open)?;
         for group in &mut self.open {
@@ -134,7 +146,9 @@ impl TimeScan<'_> {
         Ok(Some(records))
     }
 
+    /// Switches from walking the time index to sorting the candidates, once that is the cheaper way to go on.
     fn choose_plan(&mut self) -> Result<()> {
+        // Each group whose postings have all been read narrows the candidates.
         for group in self.open.extract_if(.., |group| !group.is_open()) {
             let mut uuids = group.into_uuids();
             if let Some(known) = &self.candidates {
@@ -142,16 +156,21 @@ impl TimeScan<'_> {
             }
             self.candidates = Some(uuids);
         }
+
+        // Keep walking until the walk has cost as much as loading every candidate would.
         let (ScanPlan::Walk(_), Some(candidates)) = (&self.plan, &self.candidates) else { return Ok(()) };
         if candidates.len() > FEW + self.walked / KEYS_PER_RECORD {
             return Ok(());
         }
+
         let mut positions = Vec::new();
         for uuids in candidates.chunks(RECORDS_AT_ONCE) {
             let live = self.currents(uuids.iter().copied())?.into_iter().filter_map(CurrentVersion::live);
             positions.extend(live.map(|record| TimePosition::of(&record)));
         }
-        positions.retain(|it| self.query.stored.contains(&it.stored.0) && self.direction.follows(*it, self.last));
+        positions.retain(|position| {
+            self.query.stored.contains(&position.stored.0) && self.direction.follows(*position, self.last)
+        });
         positions.sort_unstable();
         if self.direction == ScanDirection::NewestFirst {
             positions.reverse();
@@ -160,35 +179,43 @@ impl TimeScan<'_> {
         Ok(())
     }
 
-    /// The next positions of candidates; `None` at the end.
+    /// Returns up to `limit` further positions of objects that may match; `None` at the end of the scan.
     fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
-        let is_candidate =
-            |it: &TimePosition| self.candidates.as_ref().is_none_or(|uuids| uuids.binary_search(&it.uuid).is_ok());
+        let is_candidate = |position: &TimePosition| match &self.candidates {
+            Some(uuids) => uuids.binary_search(&position.uuid).is_ok(),
+            None => true,
+        };
+
         let rows = match &mut self.plan {
             ScanPlan::Walk(rows) => rows,
             ScanPlan::Sorted(sorted) => {
                 let positions = Vec::from_iter(sorted.by_ref().filter(is_candidate).take(limit));
-                return Ok((!positions.is_empty()).then_some(positions));
+                return Ok(if positions.is_empty() { None } else { Some(positions) });
             }
         };
+
+        // Walk a bounded part of the time index, so that the caller can cancel between calls.
         let mut positions = Vec::new();
-        let mut keys = 0;
-        while positions.len() < limit && keys < KEYS_AT_ONCE {
-            let position = rows.next().transpose()?.map(|(key, _)| TimePosition::of_key(&key));
-            let position = position.map(|it| it.ok_or(StoreError::Inconsistent { what: "time index" })).transpose()?;
-            let Some(position) = position.filter(|it| self.query.stored.contains(&it.stored.0)) else {
+        let mut keys_read = 0;
+        while positions.len() < limit && keys_read < KEYS_AT_ONCE {
+            let Some(position) = read_next_position(rows, &self.query)? else {
+                // An empty plan makes the next call report the end.
                 self.plan = ScanPlan::Sorted(Vec::new().into_iter());
                 break;
             };
-            keys += 1;
+            keys_read += 1;
+
             // Versions of one object can share a second.
             if self.direction.follows(position, self.last) {
                 self.last = Some(position);
-                positions.extend(is_candidate(&position).then_some(position));
+                if is_candidate(&position) {
+                    positions.push(position);
+                }
             }
         }
-        self.catalog.count_catalog_rows(keys);
-        self.walked += keys;
+
+        self.catalog.count_catalog_rows(keys_read);
+        self.walked += keys_read;
         Ok(Some(positions))
     }
 
@@ -197,6 +224,17 @@ impl TimeScan<'_> {
         self.catalog.count_catalog_rows(uuids.len());
         self.catalog.currents(&uuids)
     }
+}
+
+/// Reads the next key of the time index. `None` at the end of the index, or of the query's period.
+fn read_next_position(rows: &mut Rows<'_>, query: &CatalogQuery) -> Result<Option<TimePosition>> {
+    let Some(row) = rows.next() else { return Ok(None) };
+    let (key, _) = row?;
+    let position = TimePosition::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?;
+    if !query.stored.contains(&position.stored.0) {
+        return Ok(None);
+    }
+    Ok(Some(position))
 }
 
 #[cfg(test)]

@@ -26,8 +26,14 @@ impl ElementGrouper {
     pub(super) fn add(&mut self, position: usize, unit: &Unit) {
         let path = element_path(unit);
         let next = self.elements.len();
-        let hash = path.map(|path| [0_u8, 1].map(|half| self.hasher.hash_one((half, path))));
-        let number = hash.map_or(next, |hash| *self.by_path.entry(hash).or_insert(next));
+        let number = match path {
+            Some(path) => {
+                let hash = [0_u8, 1].map(|half| self.hasher.hash_one((half, path)));
+                *self.by_path.entry(hash).or_insert(next)
+            }
+            None => next,
+        };
+
         if number == next {
             self.elements.push(Element::default());
         }

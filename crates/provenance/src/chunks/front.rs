@@ -23,9 +23,14 @@ pub fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io:
 /// Parses the start of a stored view into its publication metadata, the payload's offset and the payload's length.
 pub fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
     let mut decoder = Decoder::new(front);
-    let is_map = decoder.map().ok()? == Some(2) && decoder.u8().ok()? == SHARE;
-    let share = decoder.bytes().ok().filter(|_| is_map)?;
-    let is_payload = decoder.u8().ok()? == PAYLOAD;
-    let (length, head) = codec::bytes_head(front.get(decoder.position()..)?).filter(|_| is_payload)?;
+    if decoder.map().ok()? != Some(2) || decoder.u8().ok()? != SHARE {
+        return None;
+    }
+    let share = decoder.bytes().ok()?;
+
+    if decoder.u8().ok()? != PAYLOAD {
+        return None;
+    }
+    let (length, head) = codec::bytes_head(front.get(decoder.position()..)?)?;
     Some((share, decoder.position() + head, length))
 }

@@ -83,19 +83,20 @@ impl Manifest {
     pub(super) fn ranges(&self) -> Vec<(Location, UnitRange)> {
         let mut ranges = Vec::with_capacity(self.runs.len());
         let mut position = 0;
-        for &(number, first, len) in &self.runs {
-            let Some(segment) = self.segments.get(number) else { continue };
-            let mut leaf = first;
-            while leaf < first + len {
-                let (chunk, leaves) = segment.chunk_at(leaf);
-                let count = leaves.end.min(first + len) - leaf;
+
+        for &(segment_number, first_leaf, len) in &self.runs {
+            let Some(segment) = self.segments.get(segment_number) else { continue };
+            let mut leaf = first_leaf;
+            while leaf < first_leaf + len {
+                let (chunk, chunk_leaves) = segment.chunk_at(leaf);
+                let count = chunk_leaves.end.min(first_leaf + len) - leaf;
                 let range = UnitRange {
                     chunk: ChunkId(chunk),
-                    offset: leaf - leaves.start,
+                    offset: leaf - chunk_leaves.start,
                     positions: position..position + count,
                     is_container: leaf < segment.container_units,
                 };
-                ranges.push((Location { segment: number, leaf }, range));
+                ranges.push((Location { segment: segment_number, leaf }, range));
                 leaf += count;
                 position += count;
             }

@@ -44,15 +44,16 @@ pub(super) struct Plan {
 impl Plan {
     /// Shares the elements that `base` has too, unless writing the version whole is cheaper by now.
     pub(super) fn patch(base: &ChunkedView, units: &[UnitSummary], elements: &[Element]) -> Result<Self> {
-        let read = base.units(base.manifest.ranges()).map(|unit| unit.map(|(unit, bytes)| (unit, sha256(&[&bytes]))));
-        let (stored, digests): (Vec<StoredUnit>, Vec<[u8; 32]>) = read.collect::<Result<_>>()?;
-        let mut equal: Vec<Option<&StoredUnit>> = Vec::with_capacity(units.len());
-        for step in diff(digests, units.iter().map(|unit| unit.digest)) {
-            match step {
-                Step::Copy(positions) => equal.extend(positions.map(|position| stored.get(position))),
-                Step::Insert(positions) => equal.extend(positions.map(|_| None)),
-            }
+        let mut stored = Vec::new();
+        let mut digests = Vec::new();
+        for unit in base.units(base.manifest.ranges()) {
+            let (unit, bytes) = unit?;
+            stored.push(unit);
+            digests.push(sha256(&[&bytes]));
         }
+
+        // An element is shared only if all of its units are unchanged.
+        let equal = match_stored_units(units, &stored, digests);
         let shared = Vec::from_iter(elements.iter().filter_map(|element| unchanged(element, &equal)).flatten());
 
         // Dropped units keep their space and lengthen every later manifest. Starting again once that has cost as much as a copy
@@ -63,6 +64,8 @@ impl Plan {
         if overhead >= shared_bytes {
             return Ok(Self::default());
         }
+
+        // Take over only the compression templates and keys that the shared units need.
         let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
         let templates = base.manifest.templates.only(|number| used.contains(&number));
         let manifest = Manifest { templates, overhead, ..Manifest::default() };
@@ -89,37 +92,68 @@ impl Plan {
         Ok(())
     }
 
-    /// Places the other elements in a new segment, and completes the runs. Returns their units by position.
+    /// Places the elements that are not shared with the base in a new segment. Returns, for each position in the
+    /// view, the unit to write, or `None` if it is shared.
     pub(super) fn place_rest(&mut self, units: &[UnitSummary], elements: &[Element]) -> Result<Vec<Option<NewUnit>>> {
         let is_new =
             |element: &&Element| element.positions.iter().all(|position| !self.locations.contains_key(position));
         let (container, others): (Vec<&Element>, Vec<&Element>) =
             elements.iter().filter(is_new).partition(|element| element.is_container);
-        let mut ends = Vec::new();
-        cut_chunks(&container, units, &mut ends);
-        let container_units = ends.last().copied().unwrap_or(0);
-        cut_chunks(&others, units, &mut ends);
 
-        let mut new = vec![None; units.len()];
+        // Every partial read needs the container, so its elements come first, in chunks of their own.
+        let mut chunk_ends = Vec::new();
+        cut_chunks(&container, units, &mut chunk_ends);
+        let container_units = chunk_ends.last().copied().unwrap_or(0);
+        cut_chunks(&others, units, &mut chunk_ends);
+
+        let mut new_units = vec![None; units.len()];
         let mut location = Location { segment: self.manifest.segments.len(), leaf: 0 };
         for element in container.into_iter().chain(others) {
+            // Only the first unit of an element records the element's size. The others get 0.
             let mut element_units = element.positions.len();
             for position in &element.positions {
-                if let Some(unit) = new.get_mut(*position) {
+                if let Some(unit) = new_units.get_mut(*position) {
                     *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
                 }
                 location = location.after(1);
             }
         }
-        self.manifest.segments.push(Segment::new(ends, container_units)?);
-        let locations = Vec::from_iter(new.iter().enumerate().filter_map(|(position, unit)| {
-            unit.map(|unit| unit.location).or_else(|| self.locations.get(&position).copied())
-        }));
+
+        self.manifest.segments.push(Segment::new(chunk_ends, container_units)?);
+        self.record_runs(&new_units);
+        Ok(new_units)
+    }
+
+    /// Lists the locations of all units in the manifest, as runs of consecutive ones.
+    fn record_runs(&mut self, new_units: &[Option<NewUnit>]) {
+        let mut locations = Vec::new();
+        for (position, unit) in new_units.iter().enumerate() {
+            match unit {
+                Some(unit) => locations.push(unit.location),
+                None => locations.extend(self.locations.get(&position).copied()),
+            }
+        }
+
         for run in locations.chunk_by(|a, b| a.after(1) == *b) {
             self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
         }
-        Ok(new)
     }
+}
+
+/// Finds, for each unit of the new version, the equal unit of the base. `digests` are those of `stored`.
+fn match_stored_units<'u>(
+    units: &[UnitSummary],
+    stored: &'u [StoredUnit],
+    digests: Vec<[u8; 32]>,
+) -> Vec<Option<&'u StoredUnit>> {
+    let mut equal = Vec::with_capacity(units.len());
+    for step in diff(digests, units.iter().map(|unit| unit.digest)) {
+        match step {
+            Step::Copy(positions) => equal.extend(positions.map(|position| stored.get(position))),
+            Step::Insert(positions) => equal.extend(positions.map(|_| None)),
+        }
+    }
+    equal
 }
 
 /// The position and stored copy of each unit of an element, if the base has exactly this element.

@@ -70,7 +70,7 @@ impl ChunkedView {
     /// The whole view, exactly as it was verified.
     pub fn open(&self) -> Result<VerifiedView> {
         // A decoded view keeps nothing of a redacted copy's proof, which can be larger than its units.
-        let proof = self.manifest.is_full.then(|| self.reported(self.proof())).transpose()?;
+        let proof = if self.manifest.is_full { Some(self.reported(self.proof())?) } else { None };
         Ok(VerifiedView::from_authenticated(self.share()?, self.decode(self.manifest.ranges())?, proof.as_ref()))
     }
 
@@ -102,6 +102,7 @@ impl ChunkedView {
                 unread.push_back((*location, range.chunk));
             }
         }
+
         UnitReader {
             db: Arc::clone(&self.db),
             id: self.id,
@@ -177,11 +178,13 @@ impl UnitReader {
         if !self.loaded.contains_key(&range.chunk) {
             self.load_batch()?;
         }
+
         let count = range.positions.len();
         let offset = range.offset;
         let records = self.loaded.get(&range.chunk).and_then(|records| records.get(offset..offset + count));
         let keys = self.manifest.segment(first)?.unit_keys.keys(first.leaf..first.leaf + count);
-        let (records, keys) = records.zip(keys).ok_or(StoreError::PayloadLost)?;
+        let (Some(records), Some(keys)) = (records, keys) else { return Err(StoreError::PayloadLost) };
+
         for (number, (record, key)) in records.iter().zip(&keys).enumerate() {
             let stored = StoredUnit {
                 location: first.after(number),

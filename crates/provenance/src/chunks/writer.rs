@@ -46,11 +46,13 @@ pub(crate) struct ViewSurvey {
 impl ViewSurvey {
     /// Reads a stored view whose decoded units are `decoded`. `None` if it cannot be stored in chunks.
     pub(crate) fn read(mut stored: impl Read, decoded: &Units) -> Result<Option<Self>> {
+        // The publication metadata comes first. What was read beyond it is put back in front of the payload.
         let mut front = Vec::new();
         stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
         let Some((_, start, payload_bytes)) = parse_front(&front) else { return Ok(None) };
         let payload = io::Cursor::new(front.split_off(start)).chain(stored);
 
+        // Walk the encoded and the decoded units in step. `split` returns what remains: the proof.
         let mut units = Vec::with_capacity(decoded.len());
         let mut grouper = ElementGrouper::default();
         let mut templates = TemplateBuilder::default();
@@ -58,8 +60,9 @@ impl ViewSurvey {
         let proof = split(payload, |bytes| {
             let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units()))?;
             grouper.add(units.len(), &unit);
-            let shape = shape(&unit);
-            let shape = templates.add(shape, bytes).then_some(shape);
+            let unit_shape = shape(&unit);
+            let can_use_template = templates.add(unit_shape, bytes);
+            let shape = if can_use_template { Some(unit_shape) } else { None };
             units.push(UnitSummary { digest: sha256(&[bytes]), len: bytes.len(), shape });
             Ok(())
         });
@@ -69,10 +72,13 @@ impl ViewSurvey {
             Err(ReadError::View(_)) => return Ok(None),
             Err(ReadError::Source(error)) => return Err(StoreError::of_stream(error)),
         };
+
+        // An element has to fit in one chunk, which is one database row.
         let elements = grouper.elements;
         if elements.iter().any(|element| element_bytes(element, &units) > ELEMENT_BYTES_MAX) {
             return Ok(None);
         }
+
         let len = start as u64 + payload_bytes;
         let is_full = proof.is_full();
         Ok(Some(Self { front, len, proof: Zeroizing::new(proof.to_bytes()), is_full, units, elements, templates }))
@@ -91,71 +97,111 @@ impl ViewSurvey {
         // A base that is damaged, or erased at this moment, only means that the version is written whole.
         let plan = base.and_then(|base| Plan::patch(&base, &self.units, &self.elements).ok());
         let mut plan = plan.unwrap_or_default();
-        let new = plan.place_rest(&self.units, &self.elements)?;
+        let new_units = plan.place_rest(&self.units, &self.elements)?;
         let mut manifest = Manifest {
             front: self.front.clone(),
             proof_bytes: self.proof.len(),
             is_full: self.is_full,
             ..plan.manifest
         };
+
+        // Register the chunks first, so that erasing the base cannot delete the shared ones.
         let proof_pieces = manifest.proof_pieces();
         let usage =
             ChunkUsage::new(1 + proof_pieces, manifest.ranges().iter().map(|(_, range)| range.chunk.0).collect());
         let reference = PiecesRef::for_chunks(db, uuid, self.len)?;
         let id = ChunkedId { uuid, id: reference.id };
         if !db.use_chunks(id, &usage, plan.base)? {
+            // The base was deleted meanwhile, so start again without it.
             return self.write(db, uuid, None, cipher, stored);
         }
 
         let mut batch = db.batch();
-        self.write_units(&mut batch, id, &mut manifest, &new, stored)?;
+        self.write_units(&mut batch, id, &mut manifest, &new_units, stored)?;
         // Piece 0 would have the manifest's nonce.
         for (number, piece) in (1..).zip(self.proof.chunks(PIECE_BYTES)) {
             put(&mut batch, id.own_key(number), &cipher.seal(number, number == proof_pieces, piece)?)?;
         }
         batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(&manifest)))?);
         batch.commit_unsynced()?;
-        if new.iter().flatten().count() >= FLUSHED_UNITS_MIN {
+
+        // Free the memory of a large write before the index terms need it.
+        if new_units.iter().flatten().count() >= FLUSHED_UNITS_MIN {
             db.flush_memtable(Cf::Chunk)?;
         }
         Ok(reference)
     }
 
+    /// Reads the view once more, and writes the units that are not shared with an earlier version.
     fn write_units(
         &self,
         batch: &mut Batch<'_>,
         id: ChunkedId,
         manifest: &mut Manifest,
-        new: &[Option<NewUnit>],
+        new_units: &[Option<NewUnit>],
         mut stored: impl Read,
     ) -> Result<()> {
-        let mut template_of: HashMap<u64, Option<usize>> = HashMap::new();
-        // Units arrive in the order of the view, so several chunks can be incomplete at a time.
-        let mut incomplete: HashMap<u64, BTreeMap<usize, UnitRecord>> = HashMap::new();
-        let mut summaries = self.units.iter().enumerate();
-        let mut store = |bytes: &[u8]| -> Result<()> {
-            let (position, summary) = summaries.next().ok_or_else(wrong_units)?;
-            let Some(&Some(NewUnit { location, element_units })) = new.get(position) else { return Ok(()) };
-            let template = summary.shape.and_then(|shape| {
-                let intern = || self.templates.template(shape).map(|template| manifest.templates.intern(template));
-                *template_of.entry(shape).or_insert_with(intern)
-            });
-            let segment = manifest.segment(location)?;
-            let (chunk, leaves) = segment.chunk_at(location.leaf);
-            let records = incomplete.entry(chunk).or_default();
-            records.insert(location.leaf, UnitRecord::new(bytes, element_units, template, &manifest.templates));
-            if records.len() == leaves.len() {
-                let records = std::mem::take(records).into_values().collect();
-                put(batch, id.chunk_key(chunk), &segment.seal(location.leaf, records)?)?;
-            }
-            Ok(())
-        };
+        // Skip the publication metadata, which is stored in the manifest.
         io::copy(&mut stored.by_ref().take(self.front.len() as u64), &mut io::sink()).map_err(StoreError::of_stream)?;
-        match split(stored, |bytes| store(bytes).map_err(io::Error::other)) {
+
+        let mut writer = UnitWriter {
+            id,
+            manifest,
+            templates: &self.templates,
+            template_by_shape: HashMap::new(),
+            incomplete_chunks: HashMap::new(),
+        };
+        let mut summaries = self.units.iter().enumerate();
+        let outcome = split(stored, |bytes| {
+            let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units()))?;
+            match new_units.get(position) {
+                Some(Some(unit)) => writer.write_unit(batch, *unit, summary.shape, bytes).map_err(io::Error::other),
+                // A shared unit is already stored.
+                _ => Ok(()),
+            }
+        });
+
+        match outcome {
             Ok(_) => Ok(()),
             Err(ReadError::View(_)) => Err(wrong_units()),
             Err(ReadError::Source(error)) => Err(StoreError::of_stream(error)),
         }
+    }
+}
+
+/// Collects new units into their chunks.
+struct UnitWriter<'a> {
+    id: ChunkedId,
+    manifest: &'a mut Manifest,
+    templates: &'a TemplateBuilder,
+    template_by_shape: HashMap<u64, Option<usize>>,
+    /// Units arrive in the order of the view, so several chunks can be incomplete at a time.
+    incomplete_chunks: HashMap<u64, BTreeMap<usize, UnitRecord>>,
+}
+
+impl UnitWriter<'_> {
+    /// Compresses a unit into its chunk. Encrypts and writes the chunk once it is complete.
+    fn write_unit(&mut self, batch: &mut Batch<'_>, unit: NewUnit, shape: Option<u64>, bytes: &[u8]) -> Result<()> {
+        let NewUnit { location, element_units } = unit;
+        let template = shape.and_then(|shape| self.intern_template(shape));
+        let segment = self.manifest.segment(location)?;
+        let (chunk, leaves) = segment.chunk_at(location.leaf);
+        let records = self.incomplete_chunks.entry(chunk).or_default();
+        records.insert(location.leaf, UnitRecord::new(bytes, element_units, template, &self.manifest.templates));
+
+        if records.len() == leaves.len() {
+            let records = std::mem::take(records).into_values().collect();
+            put(batch, self.id.chunk_key(chunk), &segment.seal(location.leaf, records)?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of a shape's template, which is added to the manifest on first use.
+    fn intern_template(&mut self, shape: u64) -> Option<usize> {
+        *self.template_by_shape.entry(shape).or_insert_with(|| {
+            let template = self.templates.template(shape)?;
+            Some(self.manifest.templates.intern(template))
+        })
     }
 }
 

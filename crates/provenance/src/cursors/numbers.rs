@@ -43,22 +43,31 @@ impl Cursors {
         self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
     }
 
+    /// Finds, for each UUID, the first candidate id that is free or already its own. Writes nothing.
     fn find_numbers(
         &self,
         uuids: &[ObjectUuid],
         candidate: &impl Fn(&ObjectUuid, u32) -> u32,
     ) -> Result<NumericIdClaims> {
+        // Nearly every uuid gets its first candidate, so those are read together.
+        let first_keys: Vec<Key> = uuids.iter().map(|uuid| key(candidate(uuid, 0))).collect();
+        let first_rows = self.db.get_many(Cf::Cursor, &first_keys)?;
+
         let mut claims = NumericIdClaims::default();
-        // Nearly every uuid gets its first candidate.
-        let first: Vec<Key> = uuids.iter().map(|uuid| key(candidate(uuid, 0))).collect();
-        for (uuid, mut first) in uuids.iter().zip(self.db.get_many(Cf::Cursor, &first)?) {
+        for (uuid, mut first_row) in uuids.iter().zip(first_rows) {
             for attempt in 0..ATTEMPTS_MAX {
                 let number = candidate(uuid, attempt);
-                let stored =
-                    if attempt == 0 { first.take().map(owner).transpose()? } else { self.number_owner(number)? };
-                let owner = stored.unwrap_or_else(|| *claims.new.entry(number).or_insert(*uuid));
-                if owner == *uuid {
-                    claims.displaced.extend((attempt > 0).then_some((*uuid, number)));
+                let row = if attempt == 0 { first_row.take() } else { self.db.get(Cf::Cursor, key(number))? };
+                let claimant = match row {
+                    Some(row) => owner(row)?,
+                    // An earlier UUID of this call may have claimed the id.
+                    None => *claims.new.entry(number).or_insert(*uuid),
+                };
+
+                if claimant == *uuid {
+                    if attempt > 0 {
+                        claims.displaced.push((*uuid, number));
+                    }
                     break;
                 }
             }

@@ -160,28 +160,33 @@ impl<'a> Batch<'a> {
         self.write(CommitMode::Unlogged)
     }
 
-    fn write(self, commit: CommitMode) -> Result<()> {
+    /// Commits the batch to the back end, and then frees the large values that it no longer refers to.
+    fn write(self, mode: CommitMode) -> Result<()> {
         let bytes = self.bytes();
         let Self { db, writes, rows, named, deletes_pieces, released, last_change, .. } = self;
-        let name_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
-        let written = match writes {
-            BackendBatch::Embedded(rocks, writes) => rocks.ensure_room(commit).and_then(|()| {
-                name_pieces();
-                rocks.write(writes, commit)
+
+        // A write that fails may still reach the disk, so the pieces that it refers to are kept from the moment it
+        // is tried.
+        let keep_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
+        let outcome = match writes {
+            BackendBatch::Embedded(rocks, writes) => rocks.ensure_room(mode).and_then(|()| {
+                keep_pieces();
+                rocks.write(writes, mode)
             }),
             BackendBatch::Postgres(tables, writes) => {
-                name_pieces();
-                let durability =
-                    if commit == CommitMode::Synced { Durability::Replicated } else { Durability::Deferred };
+                keep_pieces();
+                let durability = if mode == CommitMode::Synced { Durability::Replicated } else { Durability::Deferred };
                 tables.commit(writes, durability).map_err(Into::into)
             }
         };
-        db.troubles.wrote(&written);
-        written?;
+        db.troubles.wrote(&outcome);
+        outcome?;
+
         db.counters.wrote(rows, bytes);
         if last_change.is_some() {
             db.notify_change();
         }
+
         if let Err(error) = db.delete_chunked(&released) {
             tracing::warn!(%error, "cannot delete unused chunks; they are removed at the next start");
         }
@@ -203,7 +208,10 @@ pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &'static str, count: 
     let parse = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" });
     let next = match batch.counters.get(counter) {
         Some(next) => *next,
-        None => batch.db().get(Cf::Meta, counter)?.map(parse).transpose()?.map_or(0, u64::from_be_bytes),
+        None => match batch.db().get(Cf::Meta, counter)? {
+            Some(bytes) => u64::from_be_bytes(parse(bytes)?),
+            None => 0,
+        },
     };
     batch.counters.insert(counter, next + count);
     batch.put(Cf::Meta, counter, (next + count).to_be_bytes());

@@ -110,6 +110,7 @@ impl Db {
         let mut keys = Vec::new();
         let mut released = BTreeSet::new();
         let mut used = BTreeSet::new();
+
         for row in self.scan(Cf::Chunk, prefix(USAGE, uuid).as_ref(), None) {
             let (key, value) = row?;
             let payload = ChunkedId::of_usage_key(&key)?;
@@ -122,6 +123,7 @@ impl Db {
                 used.extend(usage.chunks());
             }
         }
+
         keys.extend(released.difference(&used).map(|chunk| chunk_key(uuid, *chunk)));
         self.write_unsynced(|batch| keys.iter().for_each(|key| batch.delete(Cf::Chunk, key)))?;
         Ok(keys.len())

@@ -49,43 +49,61 @@ const COPY_BYTES: usize = 4 << 20;
 ///
 /// A sound database is read once and not changed.
 pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
-    let mut mended = FileRepairOutcome::default();
+    let mut outcome = correct_bytes(path, options)?;
+
+    let fails_to_open = match Db::open(path, options) {
+        Ok(_) => false,
+        // Copying does not help if the disk is full or another process has the database open.
+        Err(error @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(error),
+        Err(_) => true,
+    };
+    outcome.skipped |= fails_to_open;
+
+    if fails_to_open || !outcome.holes.is_empty() {
+        outcome.set_aside = Some(replace_by_copy(path, options)?);
+    }
+    Ok(outcome)
+}
+
+/// Corrects single damaged bytes in the database's files, and reports the key ranges that stay unreadable.
+///
+/// One correction can reveal more damage, so this repeats until a round corrects nothing.
+fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
+    let mut outcome = FileRepairOutcome::default();
     let mut manifest_rebuilt = false;
     for _ in 0..ROUNDS_MAX {
+        // First correct what RocksDB needs to open the database at all.
         let mut corrected = rot::heal_frame(path)?;
         match DamagedDb::open(path, options) {
-            Ok(db) => mended.holes = db.holes()?,
-            Err(fault @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(fault),
+            Ok(db) => outcome.holes = db.holes()?,
+            Err(error @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(error),
+            // This round made progress, so the next one may succeed.
             Err(_) if !corrected.is_empty() => {}
+            // RocksDB's own repair may lose rows, so it is the last resort.
             Err(_) if !manifest_rebuilt => {
                 manifest_rebuilt = true;
                 DB::repair(&options::tolerant(options), path).map_err(|e| classify(&e, path))?;
                 continue;
             }
-            Err(fault) => return Err(fault),
+            Err(error) => return Err(error),
         }
-        for hole in &mended.holes {
+
+        // Then correct the blocks and blobs that could not be read.
+        for hole in &outcome.holes {
             corrected.extend(rot::heal_block(path, &hole.detail)?);
         }
-        if mended.holes.iter().any(|hole| hole.family.holds_blobs()) {
+        if outcome.holes.iter().any(|hole| hole.family.holds_blobs()) {
             corrected.extend(rot::heal_blobs(path)?);
         }
+
         if corrected.is_empty() {
             break;
         }
-        mended.corrected.append(&mut corrected);
+        outcome.corrected.append(&mut corrected);
     }
-    let refused = match Db::open(path, options) {
-        Ok(_) => false,
-        // Copying does not help if the disk is full or another process has the database open.
-        Err(fault @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(fault),
-        Err(_) => true,
-    };
-    mended.skipped = manifest_rebuilt || refused;
-    if refused || !mended.holes.is_empty() {
-        mended.set_aside = Some(replace_by_copy(path, options)?);
-    }
-    Ok(mended)
+
+    outcome.skipped = manifest_rebuilt;
+    Ok(outcome)
 }
 
 /// Replaces the database with a copy of its readable rows. Returns the new path of the damaged database.
@@ -143,29 +161,33 @@ impl DamagedDb {
         target.flush()
     }
 
-    /// Calls `row` for each readable row of a column family, and returns the unreadable ranges.
-    fn read(&self, cf: Cf, mut row: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<Vec<UnreadableRange>> {
+    /// Calls `visit` for each readable row of a column family, and returns the unreadable ranges.
+    fn read(&self, cf: Cf, mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<Vec<UnreadableRange>> {
         let Some(family) = self.inner.cf_handle(cf.name()) else { return Ok(Vec::new()) };
-        let mut read = ReadOptions::default();
-        read.fill_cache(false);
-        let mut rows = self.inner.raw_iterator_cf_opt(family, read);
+        let mut read_options = ReadOptions::default();
+        read_options.fill_cache(false);
+        let mut rows = self.inner.raw_iterator_cf_opt(family, read_options);
+
         let mut holes = Vec::new();
-        let mut last: Option<Vec<u8>> = None;
+        let mut last_key: Option<Vec<u8>> = None;
         rows.seek_to_first();
         loop {
             while let Some((key, value)) = rows.item() {
-                row(key, value)?;
-                last.get_or_insert_default().clear();
-                last.get_or_insert_default().extend_from_slice(key);
+                visit(key, value)?;
+                let buffer = last_key.get_or_insert_default();
+                buffer.clear();
+                buffer.extend_from_slice(key);
                 rows.next();
             }
+
+            // The iterator stops both at the end and at damage. Only its status tells them apart.
             let Err(error) = rows.status() else { return Ok(holes) };
             let detail = error.into_string();
-            seek_past_damage(&mut rows, last.as_deref());
+            seek_past_damage(&mut rows, last_key.as_deref());
             let before = rows.key().map(<[u8]>::to_vec);
-            let ended = before.is_none();
-            holes.push(UnreadableRange { family: cf, after: last.clone(), before, detail });
-            if ended {
+            let is_at_end = before.is_none();
+            holes.push(UnreadableRange { family: cf, after: last_key.clone(), before, detail });
+            if is_at_end {
                 return Ok(holes);
             }
         }
@@ -180,13 +202,16 @@ fn seek_past_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
         rows.seek(position.0);
         rows.valid() || rows.status().is_ok()
     };
+
     let mut damaged = KeyPosition::at(last.unwrap_or_default());
-    let way_out = (0..KeyPosition::BITS).find(|bit| damaged.plus(*bit).is_none_or(|position| is_readable(&position)));
-    for bit in (0..way_out.unwrap_or(KeyPosition::BITS)).rev() {
+    let first_readable_bit =
+        (0..KeyPosition::BITS).find(|bit| damaged.plus(*bit).is_none_or(|position| is_readable(&position)));
+    for bit in (0..first_readable_bit.unwrap_or(KeyPosition::BITS)).rev() {
         if let Some(position) = damaged.plus(bit).filter(|position| !is_readable(position)) {
             damaged = position;
         }
     }
+
     match damaged.plus(0) {
         Some(edge) => rows.seek(edge.0),
         None => rows.seek([u8::MAX; crate::schema::KEY_BYTES_MAX]),

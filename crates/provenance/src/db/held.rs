@@ -76,27 +76,35 @@ impl Batch<'_> {
     }
 
     /// Stores a value at a key of `envelope` or `payload`, replacing any previous one.
-    pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &StoredBytes) -> Result<()> {
-        let large = large_key(cf, &key)?;
-        let former: Option<PiecesRef> =
-            if self.without_pieces.contains(large.as_ref()) { None } else { self.db().get_row(Cf::Large, &large)? };
-        match held {
+    pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
+        let reference_key = large_key(cf, &key)?;
+        let former: Option<PiecesRef> = if self.without_pieces.contains(reference_key.as_ref()) {
+            None
+        } else {
+            self.db().get_row(Cf::Large, &reference_key)?
+        };
+
+        // A key has either an inline value or a reference to pieces, so writing one removes the other.
+        match value {
             StoredBytes::Whole(bytes) => {
                 self.put(cf, &key, bytes);
                 if former.is_some() {
-                    self.delete(Cf::Large, large);
+                    self.delete(Cf::Large, reference_key);
                 }
             }
             StoredBytes::Pieces(pieces) => {
                 self.delete(cf, &key);
-                self.put_row(Cf::Large, large, pieces);
+                self.put_row(Cf::Large, reference_key, pieces);
                 self.names(pieces);
             }
         }
-        // A retried flush stores the same pieces again.
-        let is_same = |former: &PiecesRef| matches!(held, StoredBytes::Pieces(pieces) if pieces.id == former.id);
-        if let Some(former) = former.filter(|former| !is_same(former)) {
-            self.release(&former);
+
+        if let Some(former) = former {
+            // A retried flush stores the same pieces again.
+            let is_same = matches!(value, StoredBytes::Pieces(pieces) if pieces.id == former.id);
+            if !is_same {
+                self.release(&former);
+            }
         }
         Ok(())
     }

@@ -94,7 +94,8 @@ pub(super) fn families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
     Cf::ALL.iter().map(descriptor).collect()
 }
 
-fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
+/// Builds the options for the table files of one column family: cache, filter and checksums.
+fn table_options(cf: Cf, cache: &Cache) -> BlockBasedOptions {
     let mut block = BlockBasedOptions::default();
     if matches!(cf, Cf::Chunk | Cf::Extract) {
         // One large object would fill the whole cache, and decrypting these rows costs more than reading them from the page cache.
@@ -102,18 +103,27 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     } else {
         block.set_block_cache(cache);
     }
+
     let prefix_bytes = cf.filtered_prefix_bytes();
     if !cf.is_only_scanned() {
         block.set_bloom_filter(10.0, false);
         block.set_whole_key_filtering(prefix_bytes.is_none());
     }
+
     block.set_cache_index_and_filter_blocks(!cf.is_queried());
     block.set_checksum_type(ChecksumType::CRC32c);
     block.set_format_version(TABLE_FORMAT);
+    block
+}
+
+/// Builds the options of one column family, tuned to how it is read and to the size of its values.
+fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
+    let prefix_bytes = cf.filtered_prefix_bytes();
     let mut family = Options::default();
-    family.set_block_based_table_factory(&block);
+    family.set_block_based_table_factory(&table_options(cf, cache));
     family.set_write_buffer_size(options.memtable_bytes / 4);
     family.set_arena_block_size(ARENA_BLOCK_BYTES);
+
     if !cf.is_only_scanned() {
         family.set_memtable_whole_key_filtering(prefix_bytes.is_none());
         family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
@@ -121,6 +131,7 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     if let Some(bytes) = prefix_bytes {
         family.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
     }
+
     // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
     family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
     if matches!(cf, Cf::Piece | Cf::Chunk) {
@@ -129,6 +140,7 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
         family.set_level_zero_slowdown_writes_trigger(PIECE_TABLES_MAX);
         family.set_level_zero_stop_writes_trigger(PIECE_TABLES_MAX);
     }
+
     family.set_compression_type(if cf.is_incompressible() { DBCompressionType::None } else { DBCompressionType::Lz4 });
     if cf.holds_blobs() {
         family.set_enable_blob_files(true);

@@ -37,6 +37,9 @@ impl Db {
             Backend::Embedded(rocks) => rocks,
             Backend::Postgres(databases) => return Ok(databases.main.ranges(cf.name(), ranges, limit)?),
         };
+
+        // Iterators are costly to create, so all ranges share two: one that uses the prefix filter, and one that
+        // does not.
         let mut filtered = None;
         let mut unfiltered = None;
         let mut found = Vec::with_capacity(ranges.len());
@@ -44,6 +47,7 @@ impl Db {
             let is_prefix = cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
             let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };
             let cursor = cursor.get_or_insert_with(|| rocks.keys(cf, is_prefix));
+
             cursor.seek(from);
             let mut rows: Vec<Row> = Vec::new();
             while rows.len() < limit

@@ -55,15 +55,15 @@ impl StorageProblemTracker {
         }
     }
 
-    pub(super) fn wrote(&self, written: &Result<()>) {
-        let trouble = match written {
+    pub(super) fn wrote(&self, result: &Result<()>) {
+        let problem = match result {
             Ok(()) if !self.any.load(Ordering::Relaxed) => return,
             Ok(()) => None,
             Err(StoreError::DiskFull { .. }) => Some(StorageProblem::Full),
             Err(StoreError::Damaged { detail }) => Some(StorageProblem::Damaged { detail: detail.clone() }),
             Err(fault) => Some(StorageProblem::Refused { detail: fault.to_string() }),
         };
-        self.change(|state| state.writing = trouble);
+        self.change(|state| state.writing = problem);
     }
 
     fn change(&self, change: impl FnOnce(&mut StorageProblemState)) {

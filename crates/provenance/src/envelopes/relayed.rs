@@ -28,42 +28,57 @@ pub(crate) struct RelayedEnvelope {
 }
 
 impl Envelopes {
-    /// Puts the envelopes that are new or were lost. The caller holds the commit lock.
+    /// Adds other hubs' envelopes to `batch`, unless they are already stored or were erased. The caller holds the
+    /// commit lock.
     pub(crate) fn put_relayed(&self, batch: &mut Batch<'_>, envelopes: Vec<RelayedEnvelope>) -> Result<()> {
         let digests: Vec<HeaderDigest> = envelopes.iter().map(|envelope| envelope.digest).collect();
         let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
         batch.prefetch_piece_refs(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
-        let mut run = Vec::new();
-        let mut run_expires = 0;
+
+        let mut derived_digests = Vec::new();
+        let mut latest_expiry = 0;
         for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
             let RelayedEnvelope { digest, expires, bytes, source } = envelope;
-            let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
-            let is_kept = match row.map(|row| row.holding) {
-                None => false,
-                // Only stored bytes count here: this batch replaces the object that the envelope was re-encrypted from.
-                Some(EnvelopeRetention::Foreign) if source.is_some() => self.db.holds(Cf::Envelope, digest)?,
-                Some(EnvelopeRetention::Foreign) => self.holds_envelope(&digest)?,
-                Some(_) => true,
-            };
-            if is_kept {
+            if let Some(row) = row
+                && self.is_stored_or_erased(&digest, &decode_row(Cf::EnvelopeMeta, &row)?, source.as_ref())?
+            {
                 continue;
             }
+
+            // An envelope with a source is derived from its object on demand, so its bytes are not stored.
             if source.is_some() {
-                run.extend_from_slice(digest.as_bytes());
-                run_expires = expires.0.max(run_expires);
+                derived_digests.extend_from_slice(digest.as_bytes());
+                latest_expiry = expires.0.max(latest_expiry);
             } else {
                 batch.hold(Cf::Envelope, digest, &bytes)?;
                 let key = Key::number(expires.0).then(digest.as_bytes());
                 batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
             }
-            let row =
+            let status =
                 StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
-            batch.put_row(Cf::EnvelopeMeta, digest, &row);
+            batch.put_row(Cf::EnvelopeMeta, digest, &status);
         }
-        if let Some(first) = run.get(..HeaderDigest::LEN) {
-            batch.put(Cf::EnvelopeExpiry, Key::bytes(&[RUN]).then_number(run_expires).then(first), &run);
+
+        // The derived envelopes of one batch share one expiry row.
+        if let Some(first) = derived_digests.get(..HeaderDigest::LEN) {
+            batch.put(Cf::EnvelopeExpiry, Key::bytes(&[RUN]).then_number(latest_expiry).then(first), &derived_digests);
         }
         Ok(())
+    }
+
+    /// Whether a newly received copy is of no use, given the envelope's status. `new_source` is that of the new copy.
+    fn is_stored_or_erased(
+        &self,
+        digest: &HeaderDigest,
+        status: &StatusRow,
+        new_source: Option<&EnvelopeSourceLeaf>,
+    ) -> Result<bool> {
+        match status.holding {
+            // Only stored bytes count here: this batch replaces the object that the envelope was re-encrypted from.
+            EnvelopeRetention::Foreign if new_source.is_some() => self.db.holds(Cf::Envelope, digest),
+            EnvelopeRetention::Foreign => self.holds_envelope(digest),
+            EnvelopeRetention::Own | EnvelopeRetention::Erased | EnvelopeRetention::Kept => Ok(true),
+        }
     }
 
     /// Re-encrypts an envelope from its stored object. `None` once that object is erased, replaced or lost.
@@ -76,18 +91,26 @@ impl Envelopes {
         }
     }
 
+    /// Rebuilds an envelope from the log entry and the stored object at `source`. `None` if any part is missing.
     fn derive_from(&self, digest: &HeaderDigest, source: &EnvelopeSourceLeaf) -> Result<Option<Vec<u8>>> {
         let identity = self.db.get_row::<StoreIdentity>(Cf::Meta, IDENTITY_KEY)?;
-        let Some((identity, log)) = identity.zip(self.logs.id_of(LogNumber(source.log))) else { return Ok(None) };
+        let (Some(identity), Some(log)) = (identity, self.logs.id_of(LogNumber(source.log))) else { return Ok(None) };
+
+        // The log has the envelope's header, and the opening that says which object it carried.
         let wire = self.logs.entry(&log, source.index)?.header.unwrap_or_default();
         let header = EnvelopeHeader::from_wire(&wire, &identity.consortium, &log).ok();
         let header = header.filter(|header| header.digest() == *digest);
-        let Some((header, opening)) = header.zip(self.logs.opening(&log, source.index)?) else { return Ok(None) };
+        let opening = self.logs.opening(&log, source.index)?;
+        let (Some(header), Some(opening)) = (header, opening) else { return Ok(None) };
         let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
+
         let object = ObjectRef { uuid: share.uuid, version: share.version, log, index: source.index };
         let row_key = self.logs.object_key(&object)?;
         let id = self.db.get_row::<ObjectRecord>(Cf::Object, &row_key)?.and_then(|record| record.data_key);
-        let Some((id, ciphertext)) = id.zip(self.db.held(Cf::Payload, &row_key)?) else { return Ok(None) };
+        let ciphertext = self.db.held(Cf::Payload, &row_key)?;
+        let (Some(id), Some(ciphertext)) = (id, ciphertext) else { return Ok(None) };
+
+        // The object's data key decrypts both the envelope's key and the stored view, which ends with the payload.
         let cipher = self.keys.data_keys()?.stored_piece_cipher(id, &payload_context(&object))?;
         let key = cipher.open_envelope_key(&source.key.sealed)?;
         let stored = PayloadReader::open(&self.db, ciphertext, cipher)?.into_whole()?;
@@ -100,6 +123,7 @@ impl Envelopes {
     pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
         // `bytes()` also counts this hub's envelopes, so it is a cheap upper bound.
         let mut surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut dropped = 0;
@@ -109,29 +133,46 @@ impl Envelopes {
             if expires > now && surplus == 0 {
                 break;
             }
+
             surplus = surplus.saturating_sub(last_number(&len).unwrap_or(0));
             batch.let_go(Cf::Envelope, digest)?;
             batch.delete(Cf::EnvelopeMeta, digest);
             batch.delete(Cf::EnvelopeExpiry, &key);
             dropped += 1;
         }
+
+        // Derived envelopes take no space, so only their age counts. Each of these rows lists one batch of them.
         for row in self.db.scan(Cf::EnvelopeExpiry, &[RUN], None).take(limit) {
             let (key, digests) = row?;
-            if dropped >= limit || split_expiry(key.get(1..).unwrap_or_default())?.0 > now {
+            if dropped >= limit {
                 break;
             }
-            let (digests, _) = digests.as_chunks::<{ HeaderDigest::LEN }>();
-            for (digest, row) in digests.iter().zip(self.db.get_many(Cf::EnvelopeMeta, digests)?) {
-                let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
-                // Keep the row if the envelope has since been erased or received again.
-                if row.is_some_and(|row| row.source.is_some() && row.expires <= Some(now)) {
-                    batch.delete(Cf::EnvelopeMeta, digest);
-                    dropped += 1;
-                }
+            let (expires, _) = split_expiry(key.get(1..).unwrap_or_default())?;
+            if expires > now {
+                break;
             }
+
+            dropped += self.expire_derived(&mut batch, &digests, now)?;
             batch.delete(Cf::EnvelopeExpiry, &key);
         }
+
         batch.commit_unsynced()?;
+        Ok(dropped)
+    }
+
+    /// Deletes the status of the expired envelopes among the concatenated `digests`, and returns their number.
+    fn expire_derived(&self, batch: &mut Batch<'_>, digests: &[u8], now: UnixSeconds) -> Result<usize> {
+        let (digests, _) = digests.as_chunks::<{ HeaderDigest::LEN }>();
+        let mut dropped = 0;
+        for (digest, row) in digests.iter().zip(self.db.get_many(Cf::EnvelopeMeta, digests)?) {
+            let Some(row) = row else { continue };
+            let status: StatusRow = decode_row(Cf::EnvelopeMeta, &row)?;
+            // Keep the row if the envelope has since been erased or received again.
+            if status.source.is_some() && status.expires <= Some(now) {
+                batch.delete(Cf::EnvelopeMeta, digest);
+                dropped += 1;
+            }
+        }
         Ok(dropped)
     }
 

@@ -13,11 +13,14 @@ impl DataKeys {
 
     /// Loads several keys in one round trip to PostgreSQL. `None` for an erased or damaged key.
     pub(crate) fn stored_many(&self, ids: &[DataKeyId]) -> Result<Vec<Option<DataKey>>> {
-        let Some(rows) = self.rows.as_ref().filter(|_| !ids.is_empty()) else {
-            let slots = ids.iter().zip(segments::read_slots(&self.dir, ids));
-            return Ok(slots.map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect());
-        };
-        let slots = rows.get_many(&Vec::from_iter(ids.iter().map(|id| id.0)))?;
+        if let Some(rows) = &self.rows
+            && !ids.is_empty()
+        {
+            let slots = rows.get_many(&Vec::from_iter(ids.iter().map(|id| id.0)))?;
+            return Ok(ids.iter().zip(slots).map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect());
+        }
+
+        let slots = segments::read_slots(&self.dir, ids);
         Ok(ids.iter().zip(slots).map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect())
     }
 

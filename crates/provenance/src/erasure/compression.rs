@@ -13,7 +13,11 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// The length of `plain` and its LZ4 block. `None` unless that is shorter.
 pub(super) fn compress(plain: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let length = u32::try_from(plain.len()).ok().filter(|_| plain.len() <= MEMORY_BYTES_MAX)?;
+    if plain.len() > MEMORY_BYTES_MAX {
+        return None;
+    }
+    let length = u32::try_from(plain.len()).ok()?;
+
     // Allocated once: growing would leave copies of a secret behind.
     let mut out = Zeroizing::new(vec![0; LENGTH_BYTES + get_maximum_output_size(plain.len())]);
     let (head, block) = out.split_first_chunk_mut::<LENGTH_BYTES>()?;

@@ -43,9 +43,9 @@ impl Snapshot<'_> {
         for rows in self.key_slots() {
             let mut rows = rows.peekable();
             while rows.peek().is_some() {
-                let step: Vec<_> = rows.by_ref().take(SLOTS_PER_SEGMENT as usize).collect::<Result<_, _>>()?;
-                let mut slots = Vec::with_capacity(step.len());
-                for (id, slot) in &step {
+                let page: Vec<_> = rows.by_ref().take(SLOTS_PER_SEGMENT as usize).collect::<Result<_, _>>()?;
+                let mut slots = Vec::with_capacity(page.len());
+                for (id, slot) in &page {
                     match last_number(id) {
                         Some(id) => slots.push((id, slot.as_slice())),
                         None if id.is_empty() => write_whole(&dir.join(KEK), slot)?,

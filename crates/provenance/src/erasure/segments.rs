@@ -61,6 +61,7 @@ pub(super) fn read_slots(dir: &Path, ids: &[DataKeyId]) -> Vec<Option<[u8; SLOT_
     let follows = |a: &DataKeyId, b: &DataKeyId| {
         a.0 / SLOTS_PER_SEGMENT == b.0 / SLOTS_PER_SEGMENT && b.0.checked_sub(a.0).is_some_and(|gap| gap <= RUN_GAP_MAX)
     };
+
     for run in ids.chunk_by(follows) {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
         let mut span = vec![[0; SLOT_BYTES]; (last.0 - first.0) as usize + 1];
@@ -102,6 +103,7 @@ pub(crate) fn write_slots(dir: &Path, slots: &[(u64, &[u8])]) -> Result<()> {
             file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::io(&path))?;
             sync_folder(dir)?;
         }
+
         for run in segment.chunk_by(|a, b| a.0 + 1 == b.0) {
             let Some((first, _)) = run.first() else { continue };
             let bytes: Vec<u8> = run.iter().flat_map(|(_, slot)| slot.iter().copied()).collect();

@@ -88,6 +88,7 @@ pub enum PostgresError {
 }
 
 impl Diagnostic for PostgresError {
+    /// Describes the error for an operator, with a hint on what to do about it.
     fn problem(&self) -> Problem {
         match self {
             Self::Login { detail } => Problem::hinted(

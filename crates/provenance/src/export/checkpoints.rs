@@ -64,11 +64,13 @@ impl CheckpointSelector {
         });
         let starts_run = self.run != run;
         self.run = run;
+
         let mut keep = starts_run;
         if let Some((previous, keep_previous)) = self.newest.back_mut() {
             *keep_previous |= starts_run;
             keep |= previous.head.size.0 / self.leaves_per_part != checkpoint.head.size.0 / self.leaves_per_part;
         }
+
         self.newest.push_back((checkpoint, keep));
         if self.newest.len() > NEWEST
             && let Some((displaced, true)) = self.newest.pop_front()

@@ -29,6 +29,7 @@ impl Store {
     ) -> Result<UnfinishedBundle> {
         // These archives show who received what, and stay for days in a directory that others may be able to read.
         let mut writer = BundleWriter::create(destination, scope.created, 0o640)?;
+
         // All sizes are fixed first, so that the logs and the rosters are of the same moment.
         let mut heads = Vec::new();
         for record in self.logs.logs()? {
@@ -36,32 +37,56 @@ impl Store {
                 continue;
             }
             let from = exported.get(&record.id).copied().unwrap_or(0);
-            heads.extend(self.newest_stored_head(&record.id, TreeSize(from))?.map(|newest| (record, from, newest)));
+            if let Some(newest) = self.newest_stored_head(&record.id, TreeSize(from))? {
+                heads.push((record, from, newest));
+            }
         }
+
         let mut logs = Vec::new();
         for (record, from, newest) in heads {
             let size = newest.head.size;
-            let own = record.id == scope.own;
+            let is_own = record.id == scope.own;
             let paths = LogPaths(record.id);
             writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
+
+            // A long backlog is spread over several increments, each of which ends at a checkpoint.
             let limit = self.logs.checkpoints(&record.id, TreeSize(from.saturating_add(leaves_max)), 1)?.pop();
             let last = limit.filter(|limit| limit.head.size < size).unwrap_or(newest);
             let end = last.head.size;
             if from < end.0 {
                 writer.add(&paths.checkpoint_at(end), last.note.as_bytes())?;
-                let range = from - from % TILE_WIDTH..end.0;
-                self.export_upper_tiles(&mut writer, &record, size, &range)?;
-                let shows_private = own && scope.openings == OpeningSelection::Private;
-                let mut all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
-                self.export_leaves(&mut writer, &record, size, range.clone(), shows_private.then_some(&mut all))?;
-                if shows_private {
-                    self.export_audit_parts(&mut writer, &record, range, &BTreeSet::new())?;
-                }
+                self.export_new_leaves(&mut writer, &record, size, from..end.0, scope)?;
             }
+
             exported.insert(record.id, end.0);
-            logs.push(self.finish_log(&mut writer, &record, size, own)?);
+            logs.push(self.finish_log(&mut writer, &record, size, is_own)?);
         }
+
         self.export_common_files(writer, scope, logs)
+    }
+
+    /// Writes the files that hold `new_leaves`, in a log of `size` leaves.
+    fn export_new_leaves(
+        &self,
+        writer: &mut BundleWriter,
+        record: &LogRecord,
+        size: TreeSize,
+        new_leaves: Range<u64>,
+        scope: &BundleScope,
+    ) -> Result<()> {
+        // Files hold whole tiles, so the first one may repeat earlier leaves.
+        let range = new_leaves.start - new_leaves.start % TILE_WIDTH..new_leaves.end;
+        self.export_upper_tiles(writer, record, size, &range)?;
+
+        let shows_private = record.id == scope.own && scope.openings == OpeningSelection::Private;
+        if !shows_private {
+            self.export_leaves(writer, record, size, range, None)?;
+            return Ok(());
+        }
+
+        let mut all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
+        self.export_leaves(writer, record, size, range.clone(), Some(&mut all))?;
+        self.export_audit_parts(writer, record, range, &BTreeSet::new())
     }
 
     /// The newest checkpoint whose leaves are all stored. A mirror that lags is searched only from the size `from` on.

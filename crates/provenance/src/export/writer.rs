@@ -133,7 +133,10 @@ impl Archive {
         if path.symlink_metadata().is_ok() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        if let Some(parent) = path.parent() {
+            std::fs::create_dir_all(parent)?;
+        }
+
         let top = path.file_stem().filter(|stem| !stem.as_encoded_bytes().starts_with(b"."));
         let top = top.map_or_else(|| "bundle".into(), PathBuf::from);
         // The timestamp keeps a file left by a crash from blocking the next export.

@@ -10,13 +10,13 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use super::report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
 use super::{FsckOptions, FsckProgress};
 use crate::catalog::rebuild;
-use crate::db::decode_row;
+use crate::db::{Row, decode_row};
 use crate::envelopes::{EnvelopeRetention, StatusRow};
+use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
 use crate::large::CiphertextReader;
 use crate::logs::leaf_index::{by_hash, by_header, log_of_header_key};
-use crate::objects::PayloadReader;
-use crate::record::{EncryptedItem, ObjectRecord};
+use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key, LogNumber, last_number};
 use crate::store::Store;
 
@@ -107,36 +107,51 @@ fn indexes(store: &Store, expected: &ExpectedIndexes) -> Option<IndexChecksum> {
     Some(found)
 }
 
-fn envelopes(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
+/// Checks that every stored envelope can be read and matches its header in the log.
+fn envelopes(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
     for row in store.db.scan(Cf::EnvelopeMeta, &[], None) {
-        let held = row.and_then(|(key, value)| {
-            let digest = HeaderDigest::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "envelope" })?;
-            Ok((digest, decode_row::<StatusRow>(Cf::EnvelopeMeta, &value)?))
-        });
-        let (digest, standing) = match held {
-            Ok(held) => held,
-            Err(fault) => return report.add(StoreFinding::rows(Cf::EnvelopeMeta.name(), &fault)),
+        let (digest, status) = match row.and_then(decode_envelope_status) {
+            Ok(decoded) => decoded,
+            Err(error) => return report.add(StoreFinding::rows(Cf::EnvelopeMeta.name(), &error)),
         };
-        if standing.holding == EnvelopeRetention::Erased {
+        if status.holding == EnvelopeRetention::Erased {
             continue;
         }
+
         report.envelopes += 1;
-        (plan.progress)(FsckProgress { part: "envelopes", done: report.envelopes, total: None });
+        (options.progress)(FsckProgress { part: "envelopes", done: report.envelopes, total: None });
+
         // This envelope is re-encrypted from its object, which is checked separately. Fetching it again could undo an erasure.
-        if standing.source.is_some() {
+        if status.source.is_some() {
             continue;
         }
-        let body = store.envelopes.envelope_reader(&digest);
-        let fault = match body.and_then(|body| body.map(|body| is_body_of(store, plan, &digest, body)).transpose()) {
-            Ok(Some(true)) => continue,
-            Ok(Some(false)) => DamageKind::Wrong,
-            Ok(None) => DamageKind::Missing,
-            Err(fault) => DamageKind::of(&fault),
-        };
+        let Some(fault) = find_envelope_damage(store, options, &digest) else { continue };
+
+        // Peers can supply the envelope again only if a leaf announced it.
         let leaf = store.logs.locate_header(&digest).ok().flatten();
         let remedy = if leaf.is_some() { RepairAction::Receive } else { RepairAction::Backup };
         let range = leaf.map(|(_, index)| index.0..index.0 + 1);
         report.add(StoreFinding { log: leaf.map(|(log, _)| log), part: StorePart::Envelopes, range, fault, remedy });
+    }
+}
+
+fn decode_envelope_status((key, value): Row) -> Result<(HeaderDigest, StatusRow)> {
+    let digest = HeaderDigest::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "envelope" })?;
+    Ok((digest, decode_row(Cf::EnvelopeMeta, &value)?))
+}
+
+/// Reads an envelope completely. `None` if it is intact.
+fn find_envelope_damage(store: &Store, options: &FsckOptions<'_>, digest: &HeaderDigest) -> Option<DamageKind> {
+    let body = match store.envelopes.envelope_reader(digest) {
+        Ok(Some(body)) => body,
+        Ok(None) => return Some(DamageKind::Missing),
+        Err(error) => return Some(DamageKind::of(&error)),
+    };
+
+    match is_body_of(store, options, digest, body) {
+        Ok(true) => None,
+        Ok(false) => Some(DamageKind::Wrong),
+        Err(error) => Some(DamageKind::of(&error)),
     }
 }
 
@@ -147,10 +162,14 @@ fn is_body_of(
     digest: &HeaderDigest,
     mut body: CiphertextReader<'_>,
 ) -> Result<bool> {
-    let header = header_of(store, plan, digest);
-    let mut digester = header.as_ref().map(|header| header.terms().layout().digester());
-    body.each(|bytes| digester.iter_mut().for_each(|digester| digester.update(bytes)))?;
-    Ok(header.zip(digester).is_none_or(|(header, digester)| header.check_digested(digester).is_ok()))
+    let Some(header) = header_of(store, plan, digest) else {
+        body.each(|_| {})?;
+        return Ok(true);
+    };
+
+    let mut digester = header.terms().layout().digester();
+    body.each(|bytes| digester.update(bytes))?;
+    Ok(header.check_digested(digester).is_ok())
 }
 
 /// Also `None` for a header of an unknown future version, which is still replicated.
@@ -168,29 +187,27 @@ fn lacks_entry(store: &Store, key: &[u8]) -> bool {
     rebuild::lacks_entry(&store.db, &Key::bytes(key)).unwrap_or(false) && is_live()
 }
 
-fn objects(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
+/// Checks that every object that was not erased has a catalog entry and a readable payload.
+fn objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
     let mut is_catalog_sound = true;
     for row in store.db.scan(Cf::Object, &[], None) {
-        let record = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
-        let (key, record) = match record {
-            Ok(record) => record,
-            Err(fault) => return report.add(StoreFinding::rows(Cf::Object.name(), &fault)),
+        let decoded = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
+        let (key, record) = match decoded {
+            Ok(decoded) => decoded,
+            Err(error) => return report.add(StoreFinding::rows(Cf::Object.name(), &error)),
         };
         report.objects += 1;
-        (plan.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
+        (options.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
+
         let object = record.object;
         let Some(id) = record.data_key else { continue };
+        // A repair rebuilds the whole catalog, so one finding is enough.
         if is_catalog_sound && lacks_entry(store, &key) {
             is_catalog_sound = false;
             report.add(WRONG_INDEX);
         }
-        // Decrypt the payload if data keys are attached. Otherwise only check that it exists.
-        let checked = if store.keys.data_keys().is_ok() {
-            store.objects.read_payload(&object).and_then(|payload| payload.map_or(Ok(()), PayloadReader::check))
-        } else {
-            let is_held = store.keys.check_locked_key(id).and_then(|()| store.db.holds(Cf::Payload, &key));
-            is_held.and_then(|is_held| is_held.then_some(()).ok_or(StoreError::PayloadLost))
-        };
+
+        let checked = check_payload(store, &object, &key, id);
         store.keys.note_read(EncryptedItem::Object(object), &checked);
         let fault = match checked {
             // Erased after the backup that this database came from: a repair must not bring it back.
@@ -198,10 +215,25 @@ fn objects(store: &Store, plan: &FsckOptions<'_>, report: &mut FsckReport) {
             Err(StoreError::PayloadLost) => DamageKind::Missing,
             Err(fault) => DamageKind::of(&fault),
         };
-        let remedy = lost_object_remedy(store, plan, &object.log, object.index);
+
+        let remedy = lost_object_remedy(store, options, &object.log, object.index);
         let range = Some(object.index.0..object.index.0 + 1);
         report.add(StoreFinding { log: Some(object.log), part: StorePart::Objects, range, fault, remedy });
     }
+}
+
+/// Decrypts a payload if data keys are attached. Otherwise only checks that the payload and its key exist.
+fn check_payload(store: &Store, object: &ObjectRef, row_key: &[u8], data_key: DataKeyId) -> Result<()> {
+    if store.keys.data_keys().is_ok() {
+        let Some(payload) = store.objects.read_payload(object)? else { return Ok(()) };
+        return payload.check();
+    }
+
+    store.keys.check_locked_key(data_key)?;
+    if !store.db.holds(Cf::Payload, row_key)? {
+        return Err(StoreError::PayloadLost);
+    }
+    Ok(())
 }
 
 /// The remedy for a lost object. An announced view can be decrypted again from its envelope, but a directly delivered one cannot.

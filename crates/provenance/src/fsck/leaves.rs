@@ -23,41 +23,46 @@ use crate::store::Store;
 /// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
 const STATE_READS: u8 = 8;
 
+/// Checks one log by rebuilding its Merkle tree from the stored leaves. Adds damage to `report`, and the index rows
+/// that the leaves imply to `expected`.
 pub(super) fn check(
     store: &Store,
-    plan: &FsckOptions<'_>,
+    options: &FsckOptions<'_>,
     record: &LogRecord,
     report: &mut FsckReport,
-    beside: &mut ExpectedIndexes,
+    expected: &mut ExpectedIndexes,
 ) {
     let number = LogNumber(record.number);
-    let mut check = LogChecker {
+    let mut checker = LogChecker {
         store,
-        plan,
+        plan: options,
         record,
         number,
-        is_own: record.id == plan.own,
+        is_own: record.id == options.own,
         heads: BTreeMap::new(),
         frontier: Frontier::new(),
         edges: EdgeTiles::default(),
         agreed: TreeSize(0),
         report,
-        beside,
+        beside: expected,
     };
-    check.read_heads();
+    checker.read_heads();
+
     // The writer updates both atomically. Leaves appended later are not checked.
-    let (extent, edges) = {
-        let _commit = store.db.lock_commit();
-        (extent(store, number), EdgeTiles::load(&store.db, number))
-    };
-    check.beside.extents.insert(number, extent);
+    let commit = store.db.lock_commit();
+    let extent = extent(store, number);
+    let edges = EdgeTiles::load(&store.db, number);
+    drop(commit);
+    checker.beside.extents.insert(number, extent);
+
     for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-        if !check.bundle(first..extent.min(first + BUNDLE_LEAVES)) {
+        let can_continue = checker.bundle(first..extent.min(first + BUNDLE_LEAVES));
+        if !can_continue {
             return;
         }
-        (plan.progress)(FsckProgress { part: &record.origin, done: check.frontier.size().0, total: Some(extent) });
+        (options.progress)(FsckProgress { part: &record.origin, done: checker.frontier.size().0, total: Some(extent) });
     }
-    check.end(edges);
+    checker.end(edges);
 }
 
 /// The apparent size of a log: the largest one implied by its stored leaves or its partial Merkle tiles.
@@ -67,6 +72,14 @@ pub(super) fn extent(store: &Store, number: LogNumber) -> u64 {
     let tail = last(Cf::Tail).map_or(0, |index| index + 1);
     let edges = EdgeTiles::load(&store.db, number).map_or(0, |edges| edges.size().0);
     bundles.max(tail).max(edges)
+}
+
+/// Where the leaf hashes of a bundle were taken from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HashSource {
+    Leaves,
+    /// The stored tree, because the leaves are damaged.
+    Tiles,
 }
 
 struct LogChecker<'a> {
@@ -105,25 +118,35 @@ impl LogChecker<'_> {
             Ok(rows) => {
                 let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
                 self.entries(&range, rows);
-                return self.tree(hashes, true);
+                return self.tree(hashes, HashSource::Leaves);
             }
             Err(fault) => DamageKind::of(&fault),
         };
+
+        // The leaves are damaged. A full bundle can be fetched again, provided that the tree still has the hashes to verify
+        // it against. Of this hub's own log, peers have only the leaves that it has signed.
         let is_full = range.end - range.start == BUNDLE_LEAVES;
-        // Peers only have the leaves that this hub has signed.
-        let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
-        let signed = self.heads.last_key_value().map_or(0, |(size, _)| *size).max(newest);
-        let is_elsewhere = is_full && (!self.is_own || range.end <= signed);
-        let Some(hashes) = hashes_in_tree(&self.store.db, self.number, &range).filter(|_| is_elsewhere) else {
-            let remedy = self.cut_back(range.start);
-            self.find(StorePart::Leaves, Some(range), fault, remedy);
-            return false;
+        let signed_size = self.largest_signed_size();
+        let can_fetch = is_full && (!self.is_own || range.end <= signed_size);
+        let hashes = match hashes_in_tree(&self.store.db, self.number, &range) {
+            Some(hashes) if can_fetch => hashes,
+            _ => {
+                let remedy = self.cut_back(range.start);
+                self.find(StorePart::Leaves, Some(range), fault, remedy);
+                return false;
+            }
         };
+
         for (index, hash) in (range.start..).zip(&hashes) {
             self.beside.indexes.add_hash(self.number, LeafIndex(index), hash);
         }
         self.find(StorePart::Leaves, Some(range), fault, RepairAction::Fetch);
-        self.tree(hashes, false)
+        self.tree(hashes, HashSource::Tiles)
+    }
+
+    fn largest_signed_size(&self) -> u64 {
+        let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
+        self.heads.last_key_value().map_or(0, |(size, _)| *size).max(newest)
     }
 
     /// Checks leaves against their envelope headers, commitment openings and auditor-only data.
@@ -135,29 +158,41 @@ impl LogChecker<'_> {
                 return self.find(StorePart::Openings, Some(range.clone()), DamageKind::of(&fault), remedy);
             }
         };
+
         for (index, row) in (range.start..).zip(rows) {
-            self.report.leaves += 1;
-            let opening = openings.get(&index);
-            self.report.openings += u64::from(opening.is_some());
-            let leaf = row.leaf;
-            let is_public = row.leaf.kind.opening_is_public();
-            if let Some(opening) = opening.filter(|_| !is_public)
-                && opening.check(&self.plan.consortium, &self.record.id, &leaf).is_err()
-            {
-                let remedy = if row.header.is_none() { RepairAction::Backup } else { RepairAction::Receive };
-                self.find(StorePart::Openings, Some(index..index + 1), DamageKind::Wrong, remedy);
-            }
-            self.beside.indexes.add(self.number, LeafIndex(index), &leaf, row.header.is_some());
-            let entry = Entry { leaf, header: row.header, opening: opening.filter(|_| is_public).cloned() };
-            let missing = is_public && entry.opening.is_none();
-            if entry.check(&self.plan.consortium, &self.record.id).is_err() {
-                let part = if missing { StorePart::Openings } else { StorePart::Leaves };
-                let fault = if missing { DamageKind::Missing } else { DamageKind::Wrong };
-                self.find(part, Some(index..index + 1), fault, RepairAction::Fetch);
-            }
+            self.check_entry(index, row, openings.get(&index));
         }
+
         // Only this hub's current and former logs have audit parts.
         self.audit_parts(range, &openings);
+    }
+
+    /// Checks one leaf against its envelope header and its commitment opening.
+    fn check_entry(&mut self, index: u64, row: StoredRow, opening: Option<&Opening>) {
+        self.report.leaves += 1;
+        self.report.openings += u64::from(opening.is_some());
+        let leaf = row.leaf;
+        let is_public = leaf.kind.opening_is_public();
+
+        // A private opening can be recovered only from the envelope that carried it, or from a backup.
+        if !is_public
+            && let Some(opening) = opening
+            && opening.check(&self.plan.consortium, &self.record.id, &leaf).is_err()
+        {
+            let remedy = if row.header.is_none() { RepairAction::Backup } else { RepairAction::Receive };
+            self.find(StorePart::Openings, Some(index..index + 1), DamageKind::Wrong, remedy);
+        }
+        self.beside.indexes.add(self.number, LeafIndex(index), &leaf, row.header.is_some());
+
+        // The header and a public opening are replicated with the leaf, so peers have them.
+        let public_opening = if is_public { opening.cloned() } else { None };
+        let entry = Entry { leaf, header: row.header, opening: public_opening };
+        if entry.check(&self.plan.consortium, &self.record.id).is_err() {
+            let lacks_opening = is_public && opening.is_none();
+            let part = if lacks_opening { StorePart::Openings } else { StorePart::Leaves };
+            let fault = if lacks_opening { DamageKind::Missing } else { DamageKind::Wrong };
+            self.find(part, Some(index..index + 1), fault, RepairAction::Fetch);
+        }
     }
 
     fn openings(&self, range: &Range<u64>) -> Result<BTreeMap<u64, Opening>> {
@@ -174,47 +209,54 @@ impl LogChecker<'_> {
         Ok(openings)
     }
 
+    /// Checks the auditor-only data of the leaves in `range` against their commitment openings.
     fn audit_parts(&mut self, range: &Range<u64>, openings: &BTreeMap<u64, Opening>) {
         let mut from = LeafIndex(range.start);
         loop {
             // Read one at a time, because a release's decision table can take megabytes.
-            let fault = match self.store.logs.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop()) {
-                Ok(Some((index, audit))) if index.0 < range.end => {
-                    from = LeafIndex(index.0 + 1);
-                    let fits = openings.get(&index.0).is_some_and(|opening| audit.check(opening).is_ok());
-                    if fits {
-                        continue;
-                    }
-                    (index.0..index.0 + 1, DamageKind::Wrong)
-                }
+            let (index, audit) = match self.store.logs.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop())
+            {
+                Ok(Some((index, audit))) if index.0 < range.end => (index.0, audit),
                 Ok(_) => return,
-                Err(fault) => (from.0..range.end, DamageKind::of(&fault)),
+                Err(error) => {
+                    let unread = from.0..range.end;
+                    self.find(StorePart::AuditParts, Some(unread), DamageKind::of(&error), RepairAction::Backup);
+                    return;
+                }
             };
-            let ended = fault.0.end == range.end;
-            self.find(StorePart::AuditParts, Some(fault.0), fault.1, RepairAction::Backup);
-            if ended {
-                return;
+            from = LeafIndex(index + 1);
+
+            let matches_opening = openings.get(&index).is_some_and(|opening| audit.check(opening).is_ok());
+            if !matches_opening {
+                self.find(StorePart::AuditParts, Some(index..index + 1), DamageKind::Wrong, RepairAction::Backup);
+                if from.0 == range.end {
+                    return;
+                }
             }
         }
     }
 
     /// Appends hashes and compares the tree with stored tiles and heads. Returns `false` if a signed root does not match.
-    fn tree(&mut self, hashes: Vec<NodeHash>, is_readable: bool) -> bool {
+    fn tree(&mut self, hashes: Vec<NodeHash>, source: HashSource) -> bool {
         let mut wrong_tiles = false;
         for hash in hashes {
             self.frontier.append(hash);
-            self.edges.push(hash, &mut |level, tile, hashes| {
+            // The callback gets each tile that this hash completes.
+            self.edges.push(hash, &mut |level, tile, tile_hashes| {
                 let stored = stored_tile(&self.store.db, self.number, level, tile);
-                wrong_tiles |= !stored.is_ok_and(|stored| stored.is_some_and(|stored| stored == hashes));
+                wrong_tiles |= !matches!(stored, Ok(Some(stored)) if stored == tile_hashes);
             });
+
             let size = self.frontier.size();
             let Some(head) = self.heads.get(&size.0) else { continue };
             self.report.heads += 1;
             if head.head.root == self.frontier.root() {
-                if is_readable || size.0.is_multiple_of(BUNDLE_LEAVES) {
+                // The log cannot be truncated inside a bundle whose leaves are damaged.
+                if source == HashSource::Leaves || size.0.is_multiple_of(BUNDLE_LEAVES) {
                     self.agreed = size;
                 }
             } else if (self.plan.is_signed)(&self.record.id, head) {
+                // The head is authentic, so the leaves since the last matching head are wrong.
                 let remedy = self.cut_back(self.agreed.0);
                 self.find(StorePart::Leaves, Some(self.agreed.0..size.0), DamageKind::Wrong, remedy);
                 return false;
@@ -222,6 +264,7 @@ impl LogChecker<'_> {
                 self.find(StorePart::Heads, Some(size.0..size.0), DamageKind::Wrong, RepairAction::Compute);
             }
         }
+
         if wrong_tiles {
             self.find(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
@@ -233,28 +276,42 @@ impl LogChecker<'_> {
         RepairAction::CutBack(if self.is_own { self.agreed } else { TreeSize(at) })
     }
 
+    /// After the last leaf, checks the stored right edge of the tree and the log's newest signed head.
     fn end(&mut self, edges: Result<EdgeTiles>) {
-        if !edges.is_ok_and(|edges| edges == self.edges) {
+        if !matches!(edges, Ok(edges) if edges == self.edges) {
             self.find(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
+
+        // The head must be the largest of the checkpoints, and must be validly signed.
         let newest = self.store.logs.head(&self.record.id);
         let largest = self.heads.last_key_value().map(|(_, head)| head.clone());
         let size = self.frontier.size();
-        let newest_size = |head: &Option<StoredHead>| head.as_ref().map(|head| head.head.size);
+        let size_of_head = |head: &Option<StoredHead>| head.as_ref().map(|head| head.head.size);
         match &newest {
             // A larger head may have been stored during the check.
-            Ok(head) if newest_size(head) > newest_size(&largest) || *head == largest => {}
+            Ok(head) if size_of_head(head) > size_of_head(&largest) || *head == largest => {}
             Ok(_) => self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
             Err(fault) => self.find(StorePart::Heads, None, DamageKind::of(fault), RepairAction::Compute),
         }
-        let signed = largest.as_ref().map_or(TreeSize(0), |head| head.head.size);
-        if largest.is_some_and(|head| !(self.plan.is_signed)(&self.record.id, &head)) {
-            self.find(StorePart::Heads, Some(signed.0..signed.0), DamageKind::Wrong, RepairAction::Compute);
+        let signed_size = size_of_head(&largest).unwrap_or(TreeSize(0));
+        if let Some(head) = &largest
+            && !(self.plan.is_signed)(&self.record.id, head)
+        {
+            self.find(StorePart::Heads, Some(signed_size.0..signed_size.0), DamageKind::Wrong, RepairAction::Compute);
         }
-        if self.is_own && signed > size {
+
+        if self.is_own {
+            self.check_own_log_is_complete(size, signed_size);
+        }
+    }
+
+    /// A mirror may lag behind its head, but this hub must have every leaf that it has signed.
+    fn check_own_log_is_complete(&mut self, size: TreeSize, signed_size: TreeSize) {
+        if signed_size > size {
             let remedy = self.cut_back(size.0);
-            self.find(StorePart::Leaves, Some(size.0..signed.0), DamageKind::Missing, remedy);
-        } else if self.is_own && (0..STATE_READS).all(|_| self.store.own_state(&self.record.id).is_err()) {
+            self.find(StorePart::Leaves, Some(size.0..signed_size.0), DamageKind::Missing, remedy);
+        } else if (0..STATE_READS).all(|_| self.store.own_state(&self.record.id).is_err()) {
+            // One failed read could be a race with the writer, but all of them failed.
             self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute);
         }
     }

@@ -28,7 +28,7 @@ impl Store {
     /// Safe while the writer is running. Leaves appended during the check are skipped.
     pub fn fsck(&self, plan: &FsckOptions<'_>) -> Result<FsckReport> {
         let mut report = FsckReport::default();
-        let mut beside = companions::ExpectedIndexes::default();
+        let mut expected = companions::ExpectedIndexes::default();
         let records = match self.logs.logs() {
             Ok(records) => records,
             Err(fault) => {
@@ -36,11 +36,14 @@ impl Store {
                 return Ok(report);
             }
         };
+
         for record in &records {
-            leaves::check(self, plan, record, &mut report, &mut beside);
+            leaves::check(self, plan, record, &mut report, &mut expected);
         }
-        companions::check(self, plan, &beside, &mut report);
-        report.findings.sort_by_key(|found| (found.log, found.part, found.range.as_ref().map(|range| range.start)));
+        companions::check(self, plan, &expected, &mut report);
+        report
+            .findings
+            .sort_by_key(|finding| (finding.log, finding.part, finding.range.as_ref().map(|range| range.start)));
         Ok(report)
     }
 }

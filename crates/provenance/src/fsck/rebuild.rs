@@ -44,14 +44,15 @@ impl Store {
     pub(super) fn cut_back(&self, log: LogNumber, size: TreeSize) -> Result<()> {
         let prefix = Key::log(log);
         let bundle = size.0 / BUNDLE_LEAVES;
-        let kept = self.logs.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
+        let remaining_rows = self.logs.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
         let from = Key::log(log).then_number(bundle);
+
         let mut batch = self.db.batch();
         batch.delete_from(Cf::Bundle, prefix.as_ref(), from.as_ref());
         batch.delete_from(Cf::Gap, prefix.as_ref(), from.as_ref());
         batch.delete_from(Cf::Tail, prefix.as_ref(), prefix.as_ref());
         batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
-        for (index, row) in (bundle * BUNDLE_LEAVES..).zip(kept) {
+        for (index, row) in (bundle * BUNDLE_LEAVES..).zip(remaining_rows) {
             batch.put(Cf::Tail, Key::leaf(log, LeafIndex(index)), row.to_bytes());
         }
         batch.commit()
@@ -82,6 +83,7 @@ impl Store {
                 std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
             }
         }
+
         let prefix = Key::log(log);
         batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
         edges.put(&mut batch, log);
@@ -98,10 +100,11 @@ impl Store {
     }
 
     /// Deletes damaged checkpoints and makes the largest signed one the head, even if its leaves are missing. Returns its size.
-    pub(super) fn compute_notes(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<TreeSize> {
+    pub(super) fn compute_notes(&self, log: LogNumber, options: &FsckOptions<'_>) -> Result<TreeSize> {
         let prefix = Key::log(log);
         let Some(id) = self.logs.id_of(log) else { return Ok(TreeSize(0)) };
         let newest = self.db.get_row::<StoredHead>(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)).ok().flatten();
+
         let mut heads: Vec<StoredHead> = Vec::new();
         let mut batch = self.db.batch();
         for row in self.db.scan(Cf::Checkpoint, prefix.as_ref(), None) {
@@ -111,14 +114,18 @@ impl Store {
                 _ => batch.delete(Cf::Checkpoint, key),
             }
         }
+
         // The newest head's row in `Cf::Checkpoint` may have been lost.
         let is_larger = |head: &StoredHead| heads.last().is_none_or(|last| last.head.size < head.head.size);
         if let Some(newest) = newest.filter(|head| note_matches_head(head) && is_larger(head)) {
             heads.push(newest);
         }
-        while let Some(head) = heads.pop_if(|head| !(plan.is_signed)(&id, head)) {
+
+        // Drop checkpoints from the end until one has a valid signature.
+        while let Some(head) = heads.pop_if(|head| !(options.is_signed)(&id, head)) {
             batch.delete(Cf::Checkpoint, Key::log(log).then_number(head.head.size.0));
         }
+
         match heads.last() {
             Some(head) => Logs::put_own_head(&mut batch, log, head),
             None => batch.delete(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)),
@@ -154,6 +161,7 @@ impl Store {
         let _ = self.set_aside_unsigned(&plan.own).inspect_err(|error| {
             tracing::warn!(%error, "cannot requeue this hub's unsigned log entries during the repair");
         });
+
         let lost = signed.0..self.stored_leaf_count(log)?.max(signed.0);
         let prefix = Key::log(log);
         let first = LeafIndex(signed.0);

@@ -39,6 +39,25 @@ pub struct RepairOutcome {
 /// One repair can reveal more damage. For example, finding an envelope's leaf needs intact indexes.
 const ROUNDS_MAX: usize = 4;
 
+/// What the remedies of one round leave to do or to report.
+#[derive(Default)]
+struct RepairRound {
+    /// Logs whose tree and heads have to be rebuilt.
+    changed_logs: BTreeSet<LogNumber>,
+    leaves_to_receive: BTreeSet<(LogNumber, LeafIndex)>,
+    /// Data that is permanently lost.
+    lost: Vec<StoreFinding>,
+}
+
+/// What the dropped key ranges may have held of the data received from other hubs.
+struct ReceptionLosses<'h> {
+    has_lost_keys: bool,
+    /// The leaves that still have an object. `None` if no object records were dropped.
+    surviving_objects: Option<BTreeSet<(LogNumber, LeafIndex)>>,
+    /// Dropped ranges of openings and inbox entries.
+    leaf_holes: Vec<&'h UnreadableRange>,
+}
+
 impl RepairOutcome {
     /// Whether there was damage beyond the corrected bytes. Rows can vanish undetected, so the node then compares its whole log
     /// with the stored envelopes, openings and objects.
@@ -65,10 +84,15 @@ impl Store {
     ) -> Result<(Self, RepairOutcome)> {
         // Held from before the first byte is changed until the repaired store is closed.
         let lock = StoreLock::take(path)?;
+
+        // First make the files readable. `holes` are the key ranges that this gave up; with `skipped`, any row may
+        // be missing.
         let FileRepairOutcome { corrected, mut holes, skipped, set_aside } = db::repair_db_files(path, options)?;
         let dropped = holes.iter().map(|hole| hole.family.name()).collect();
         let irreplaceable = holes.iter().filter(|hole| !hole.family.is_computed());
         let mut lost = Vec::from_iter(irreplaceable.map(|hole| StoreFinding::lost(hole.family.name())));
+
+        // Restore what the check itself depends on.
         let mut store = Self::open_locked(path, options, lock)?;
         if let Some(keys) = keys {
             store.attach_key_access(keys);
@@ -80,6 +104,8 @@ impl Store {
         if store.drop_torn()? {
             lost.push(StoreFinding::lost(Cf::Intake.name()));
         }
+
+        // Then find the damage in the data, and repair it.
         let found = store.fsck(plan)?;
         if skipped {
             lost.push(StoreFinding::lost("newest writes"));
@@ -92,18 +118,33 @@ impl Store {
             store.db.write(crate::catalog::extracts::clear)?;
         }
         lost.extend(store.apply(plan, &found.findings, &holes)?);
-        let mut left = store.fsck(plan)?;
-        let mut before = found.findings.clone();
-        for _ in 0..ROUNDS_MAX {
-            // Findings that need peers remain until the node runs.
-            if left.findings == before || left.findings.is_empty() {
-                break;
-            }
-            lost.extend(store.apply(plan, &left.findings, &[])?);
-            before = std::mem::replace(&mut left, store.fsck(plan)?).findings;
-        }
+
+        let mut left = store.repair_until_stable(plan, &found, &mut lost)?;
         left.findings.append(&mut lost);
         Ok((store, RepairOutcome { corrected, dropped, set_aside, found, left }))
+    }
+
+    /// Checks and repairs again while that changes the findings, and returns the last report. Adds what turns out to be
+    /// permanently lost to `lost`.
+    fn repair_until_stable(
+        &self,
+        plan: &FsckOptions<'_>,
+        first_report: &FsckReport,
+        lost: &mut Vec<StoreFinding>,
+    ) -> Result<FsckReport> {
+        let mut report = self.fsck(plan)?;
+        let mut previous_findings = first_report.findings.clone();
+        for _ in 0..ROUNDS_MAX {
+            // Findings that need peers remain until the node runs.
+            if report.findings == previous_findings || report.findings.is_empty() {
+                break;
+            }
+
+            lost.extend(self.apply(plan, &report.findings, &[])?);
+            previous_findings = report.findings;
+            report = self.fsck(plan)?;
+        }
+        Ok(report)
     }
 
     /// Applies the remedies, and returns findings for data that is permanently lost.
@@ -113,50 +154,25 @@ impl Store {
         findings: &[StoreFinding],
         holes: &[UnreadableRange],
     ) -> Result<Vec<StoreFinding>> {
-        let mut changed = BTreeSet::new();
-        let mut lost = Vec::new();
-        let mut again = self.lost_receipts(plan, holes)?;
+        let mut round = RepairRound { leaves_to_receive: self.lost_receipts(plan, holes)?, ..RepairRound::default() };
+
         // Truncate first, because truncated leaves need no other remedy.
-        let cuts_first = |finding: &&StoreFinding| !matches!(finding.remedy, RepairAction::CutBack(_));
         let mut ordered: Vec<&StoreFinding> = findings.iter().collect();
-        ordered.sort_by_key(cuts_first);
+        ordered.sort_by_key(|finding| !matches!(finding.remedy, RepairAction::CutBack(_)));
         for finding in ordered {
-            let Some(log) = finding.log.map(|log| self.logs.number(&log)).transpose()? else { continue };
-            let mut range = finding.range.clone().unwrap_or_default();
-            range.end = range.end.min(self.stored_leaf_count(log)?);
-            match finding.remedy {
-                RepairAction::Compute => {}
-                RepairAction::Fetch => self.open_gaps(log, &range, finding.part)?,
-                RepairAction::CutBack(size) => {
-                    if finding.log == Some(plan.own) {
-                        let range = self.close_own(log, plan)?;
-                        lost.extend((!range.is_empty()).then(|| StoreFinding::unsigned(plan.own, range)));
-                    }
-                    self.cut_back(log, size)?;
-                }
-                // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
-                RepairAction::Receive if finding.log == Some(plan.own) => {
-                    if finding.part == StorePart::Openings {
-                        self.forget_openings(log, range)?;
-                    }
-                    continue;
-                }
-                RepairAction::Receive => {
-                    again.extend(range.map(|index| (log, LeafIndex(index))));
-                    continue;
-                }
-                RepairAction::Backup => continue,
-            }
-            changed.insert(log);
+            self.apply_remedy(plan, finding, &mut round)?;
         }
-        for log in &changed {
+
+        for log in &round.changed_logs {
             self.compute_tree(*log)?;
             let signed = self.compute_notes(*log, plan)?;
             if self.logs.id_of(*log) == Some(plan.own) {
                 self.compute_pending(*log, signed)?;
             }
         }
-        self.receive_again(&again)?;
+        self.receive_again(&round.leaves_to_receive)?;
+
+        // Indexes and the change feed are derived from the repaired data, so they come last.
         if !findings.is_empty() || !holes.is_empty() {
             self.compute_indexes()?;
             rebuild::indexes(&self.db)?;
@@ -165,7 +181,48 @@ impl Store {
             self.db.write(rebuild::clear_feed)?;
             rebuild::resume_feed(&self.db)?;
         }
-        Ok(lost)
+        Ok(round.lost)
+    }
+
+    /// Applies the remedy of one finding about a log, and records in `round` what has to follow.
+    fn apply_remedy(&self, plan: &FsckOptions<'_>, finding: &StoreFinding, round: &mut RepairRound) -> Result<()> {
+        let Some(log_id) = finding.log else { return Ok(()) };
+        let log = self.logs.number(&log_id)?;
+        let is_own = log_id == plan.own;
+
+        // An earlier remedy may have truncated the log.
+        let mut range = finding.range.clone().unwrap_or_default();
+        range.end = range.end.min(self.stored_leaf_count(log)?);
+
+        match finding.remedy {
+            RepairAction::Compute => {
+                round.changed_logs.insert(log);
+            }
+            RepairAction::Fetch => {
+                self.open_gaps(log, &range, finding.part)?;
+                round.changed_logs.insert(log);
+            }
+            RepairAction::CutBack(size) => {
+                if is_own {
+                    let lost_leaves = self.close_own(log, plan)?;
+                    if !lost_leaves.is_empty() {
+                        round.lost.push(StoreFinding::unsigned(plan.own, lost_leaves));
+                    }
+                }
+                self.cut_back(log, size)?;
+                round.changed_logs.insert(log);
+            }
+            // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
+            RepairAction::Receive if is_own => {
+                if finding.part == StorePart::Openings {
+                    self.forget_openings(log, range)?;
+                }
+            }
+            RepairAction::Receive => round.leaves_to_receive.extend(range.map(|index| (log, LeafIndex(index)))),
+            // Only the operator can restore a backup.
+            RepairAction::Backup => {}
+        }
+        Ok(())
     }
 
     fn forget_openings(&self, log: LogNumber, leaves: Range<u64>) -> Result<()> {
@@ -178,39 +235,56 @@ impl Store {
         plan: &FsckOptions<'_>,
         holes: &[UnreadableRange],
     ) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
-        let mut again = BTreeSet::new();
-        let keys_lost = holes.iter().any(|hole| hole.family == Cf::AudienceKey);
-        let objects =
-            if holes.iter().any(|hole| hole.family == Cf::Object) { Some(self.leaves_of_objects()?) } else { None };
-        let by_leaf: Vec<&UnreadableRange> =
-            holes.iter().filter(|hole| matches!(hole.family, Cf::Opening | Cf::Inbox)).collect();
-        if !keys_lost && objects.is_none() && by_leaf.is_empty() {
-            return Ok(again);
+        let has_lost_keys = holes.iter().any(|hole| hole.family == Cf::AudienceKey);
+        let has_lost_objects = holes.iter().any(|hole| hole.family == Cf::Object);
+        let leaf_holes = Vec::from_iter(holes.iter().filter(|hole| matches!(hole.family, Cf::Opening | Cf::Inbox)));
+        if !has_lost_keys && !has_lost_objects && leaf_holes.is_empty() {
+            return Ok(BTreeSet::new());
         }
+
+        let surviving_objects = if has_lost_objects { Some(self.leaves_of_objects()?) } else { None };
+        let losses = ReceptionLosses { has_lost_keys, surviving_objects, leaf_holes };
+
+        let mut affected = BTreeSet::new();
         for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
             let log = LogNumber(record.number);
             let extent = leaves::extent(self, log);
             for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
                 let Ok(rows) = self.logs.stored_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
-                for (index, row) in (first..).zip(rows).filter(|(_, row)| row.header.is_some()) {
-                    let key = Key::leaf(log, LeafIndex(index));
-                    let grant_lost = keys_lost && row.leaf.kind == LeafKind::KeyGrant;
-                    let bitmap = inbox::bitmap_key(log, LeafIndex(index));
-                    let is_in = |hole: &&UnreadableRange| {
-                        hole.covers(key.as_ref()) || hole.family == Cf::Inbox && hole.covers(bitmap.as_ref())
-                    };
-                    let receipt_lost = by_leaf.iter().any(is_in) && !self.db.contains(Cf::Opening, &key)?;
-                    // A rejected object also has an opening but no record. It will be rejected again.
-                    let object_lost = row.leaf.kind == LeafKind::Publish
-                        && objects.as_ref().is_some_and(|there| !there.contains(&(log, LeafIndex(index))))
-                        && self.db.contains(Cf::Opening, &key)?;
-                    if grant_lost || receipt_lost || object_lost {
-                        again.insert((log, LeafIndex(index)));
+                for (index, row) in (first..).zip(rows) {
+                    // Only a leaf with a header has an envelope that can be received again.
+                    if row.header.is_some() && self.is_reception_lost(&losses, log, LeafIndex(index), row.leaf.kind)? {
+                        affected.insert((log, LeafIndex(index)));
                     }
                 }
             }
         }
-        Ok(again)
+        Ok(affected)
+    }
+
+    /// Whether something that was received with a leaf may have been dropped.
+    fn is_reception_lost(
+        &self,
+        losses: &ReceptionLosses<'_>,
+        log: LogNumber,
+        index: LeafIndex,
+        kind: LeafKind,
+    ) -> Result<bool> {
+        let key = Key::leaf(log, index);
+        let grant_lost = losses.has_lost_keys && kind == LeafKind::KeyGrant;
+
+        let bitmap = inbox::bitmap_key(log, index);
+        let is_in_hole = losses
+            .leaf_holes
+            .iter()
+            .any(|hole| hole.covers(key.as_ref()) || hole.family == Cf::Inbox && hole.covers(bitmap.as_ref()));
+        let opening_lost = is_in_hole && !self.db.contains(Cf::Opening, &key)?;
+
+        // A rejected object also has an opening but no record. It will be rejected again.
+        let lacks_record = losses.surviving_objects.as_ref().is_some_and(|leaves| !leaves.contains(&(log, index)));
+        let object_lost = kind == LeafKind::Publish && lacks_record && self.db.contains(Cf::Opening, &key)?;
+
+        Ok(grant_lost || opening_lost || object_lost)
     }
 
     fn leaves_of_objects(&self) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {

@@ -34,24 +34,26 @@ impl Keys {
 
     /// A value as it is stored: encrypted if the row is private and the store has data keys.
     pub(crate) fn seal_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: &[u8]) -> Result<Vec<u8>> {
-        match self.data_keys.get().filter(|_| is_private(cf, key.as_ref())) {
-            Some(keys) => Ok([SEALED, &keys.wrap(&context(cf, key.as_ref()), value)?].concat()),
-            None => Ok(value.to_vec()),
+        match self.data_keys.get() {
+            Some(keys) if is_private(cf, key.as_ref()) => {
+                Ok([SEALED, &keys.wrap(&context(cf, key.as_ref()), value)?].concat())
+            }
+            _ => Ok(value.to_vec()),
         }
     }
 
     /// Undoes [`Keys::seal_row`]. `None` if the row was encrypted under a key that is lost.
     pub(crate) fn open_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: Vec<u8>) -> Result<Option<Vec<u8>>> {
-        match value.strip_prefix(SEALED).filter(|_| is_private(cf, key.as_ref())) {
-            Some(sealed) => {
-                Ok(self.data_keys()?.unwrap(&context(cf, key.as_ref()), sealed).ok().map(|plain| plain.to_vec()))
-            }
-            None => Ok(Some(value)),
+        if !is_private(cf, key.as_ref()) {
+            return Ok(Some(value));
         }
+        let Some(sealed) = value.strip_prefix(SEALED) else { return Ok(Some(value)) };
+        Ok(self.data_keys()?.unwrap(&context(cf, key.as_ref()), sealed).ok().map(|plain| plain.to_vec()))
     }
 
     /// Reads a row that may be private.
     pub(crate) fn get_private(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
-        self.db.get(cf, &key)?.map_or(Ok(None), |value| self.open_row(cf, &key, value))
+        let Some(value) = self.db.get(cf, &key)? else { return Ok(None) };
+        self.open_row(cf, &key, value)
     }
 }

@@ -113,7 +113,7 @@ mod tests {
             pieces += usize::from(room > 0);
             if room > 0 { Ok(()) } else { Err(crate::StoreError::Closed) }
         };
-        assert!(cutter.write(&[2], &mut piece).is_err());
+        assert!(matches!(cutter.write(&[2], &mut piece), Err(crate::StoreError::Closed)));
         // A caller that continues after the error still gets full pieces.
         let rest = cutter.rest(&mut piece).unwrap();
         assert!(*rest == [1; PIECE_BYTES]);

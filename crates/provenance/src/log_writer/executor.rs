@@ -68,6 +68,7 @@ struct InFlightAppend {
 const NAP_MAX: Duration = Duration::from_secs(1);
 
 impl WriterLoop {
+    /// Starts the writer's state machine from the state on disk, and gives it the appends that are durably queued.
     pub(crate) fn new(
         store: Arc<Store>,
         fence: Fence,
@@ -77,16 +78,12 @@ impl WriterLoop {
         status: Arc<Mutex<WriterStatus>>,
     ) -> Result<Self> {
         let newest = store.logs.head(&config.log)?.map(|head| head.timestamp);
-        let state = store.own_state(&config.log)?;
-        let resume = WriterResumeState {
-            frontier: state.frontier,
-            signed: state.signed.as_ref().map(|signed| signed.head),
-            signed_at: state.signed.map(|signed| signed.timestamp),
-            pending: state.pending,
-            fence: fence.read()?,
-        };
+        let resume = load_resume_state(&store, &config.log, &fence)?;
+
+        // Queued confirmations of other logs would conflict with newer ones.
         store.forget_queued_heads()?;
         let intakes = store.intakes()?;
+
         let started = Instant::now();
         let writer_config = WriterConfig {
             origin: config.origin,
@@ -97,7 +94,8 @@ impl WriterLoop {
             verifier: Arc::new(cresset_crypto::Verifier),
         };
         let now = WriterTime { wall: (config.clock)(), millis: 0 };
-        let (writer, first) = Writer::start(writer_config, resume, now);
+        let (writer, first_outputs) = Writer::start(writer_config, resume, now);
+
         let mut executor = Self {
             store,
             fence,
@@ -111,7 +109,7 @@ impl WriterLoop {
             signed_with: None,
             newest,
             writer,
-            todo: first.into(),
+            todo: first_outputs.into(),
             next_ticket: 0,
             appends: BTreeMap::new(),
             keyed: BTreeMap::new(),
@@ -121,6 +119,7 @@ impl WriterLoop {
             flushed: None,
             halted: false,
         };
+
         for (number, intake) in intakes {
             executor.take_intake(number, intake);
         }
@@ -141,10 +140,13 @@ impl WriterLoop {
         }
     }
 
+    /// Passes a message from a caller or from a signing thread to the state machine.
     fn handle(&mut self, message: WriterMessage) {
         match message {
             WriterMessage::Append { appends, lane } => {
-                appends.into_iter().for_each(|(leaves, reply)| self.append(leaves, lane, reply));
+                for (leaves, reply) in appends {
+                    self.append(leaves, lane, reply);
+                }
             }
             WriterMessage::FlushSoon => {
                 let now = self.now();
@@ -158,41 +160,46 @@ impl WriterLoop {
             }
             WriterMessage::Override => self.step(LogWriterInput::Override),
             WriterMessage::Convicted => self.step(LogWriterInput::Convicted),
+            // One of a checkpoint's two signatures. There is an outcome once both have arrived.
             WriterMessage::Half(half) => {
                 if let Some(outcome) = self.signers.take(half) {
                     self.signed(outcome);
                 }
             }
+            // The caller ends the loop on these.
             WriterMessage::Pause | WriterMessage::Stop => {}
         }
+
         // A busy channel must not starve deadlines.
         if self.writer.next_wakeup().is_some_and(|at| at <= self.millis()) {
             self.step(LogWriterInput::Tick);
         }
     }
 
+    /// Submits leaves to the state machine, unless their idempotency keys show that they repeat an earlier append.
     fn append(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
-        if let Some(held) = self.same_append(&keys) {
+        if let Some(original) = self.same_append(&keys) {
             // Each caller gets one response, so a duplicate gets the same one as the original.
-            return match &held.told {
-                Some(answer) => reply(answer.clone()),
-                None => held.replies.push(reply),
+            return match &original.told {
+                Some(response) => reply(response.clone()),
+                None => original.replies.push(reply),
             };
         }
+
+        // An earlier append that is no longer in progress has left its keys in the store.
         match self.store.accepted_before(&keys) {
             Ok(None) => {}
-            Ok(Some(first)) => return reply(AppendResponse::Repeated { first }),
-            Err(fault) => return reply(AppendResponse::Refused(Arc::new(fault))),
+            Ok(Some(state)) => return reply(AppendResponse::Repeated { first: state.index }),
+            Err(error) => return reply(AppendResponse::Refused(Arc::new(error))),
         }
+
         let ticket = self.ticket();
         self.keyed.extend(keys.into_iter().map(|key| (key, ticket)));
         let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);
-        self.hold(
-            ticket,
-            InFlightAppend { leaves, lane, replies: vec![reply], told: None, intake: None },
-            Durability::Volatile,
-        );
+        let append = InFlightAppend { leaves, lane, replies: vec![reply], told: None, intake: None };
+        self.hold(ticket, append, Durability::Volatile);
+
         if is_heads {
             self.heads = Some(ticket);
             // Update the status before the caller gets its response and reads it.
@@ -203,33 +210,33 @@ impl WriterLoop {
     /// Finds an append in progress that publishes exactly the same views.
     fn same_append(&mut self, keys: &[PublishKey]) -> Option<&mut InFlightAppend> {
         let ticket = self.keyed.get(keys.first()?)?;
-        let held = self.appends.get_mut(ticket)?;
-        let theirs = held.leaves.iter().filter_map(|leaf| leaf.publish_key.as_ref());
-        theirs.eq(keys.iter()).then_some(held)
+        let append = self.appends.get_mut(ticket)?;
+        let append_keys = append.leaves.iter().filter_map(|leaf| leaf.publish_key.as_ref());
+        append_keys.eq(keys.iter()).then_some(append)
     }
 
     fn take_intake(&mut self, number: u64, intake: DurableAppend) {
         let ticket = self.ticket();
         let lane = intake.lane();
-        let held = InFlightAppend {
+        let append = InFlightAppend {
             leaves: intake.leaves,
             lane,
             replies: Vec::new(),
             told: Some(AppendResponse::Queued),
             intake: Some(number),
         };
-        self.hold(ticket, held, Durability::Queued);
+        self.hold(ticket, append, Durability::Queued);
     }
 
-    fn hold(&mut self, ticket: AppendTicket, held: InFlightAppend, durability: Durability) {
+    fn hold(&mut self, ticket: AppendTicket, append: InFlightAppend, durability: Durability) {
         let input = LogWriterInput::Append {
             ticket,
-            lane: held.lane,
-            leaves: held.leaves.iter().map(|leaf| leaf.entry.leaf.hash()).collect(),
-            announced_bytes: held.leaves.iter().map(|leaf| announced_bytes(&leaf.entry)).sum(),
+            lane: append.lane,
+            leaves: append.leaves.iter().map(|leaf| leaf.entry.leaf.hash()).collect(),
+            announced_bytes: append.leaves.iter().map(|leaf| announced_bytes(&leaf.entry)).sum(),
             durability,
         };
-        self.appends.insert(ticket, held);
+        self.appends.insert(ticket, append);
         self.step(input);
     }
 
@@ -247,6 +254,7 @@ impl WriterLoop {
         WriterTime { wall: (self.clock)(), millis: self.millis() }
     }
 
+    /// Carries out the state machine's commands, including those that their results give rise to.
     fn drain(&mut self) {
         while let Some(output) = self.todo.pop_front() {
             match output {
@@ -271,11 +279,11 @@ impl WriterLoop {
     }
 
     fn queue(&mut self, ticket: AppendTicket) {
-        let Some(held) = self.appends.get_mut(&ticket) else { return };
-        let intake = DurableAppend { urgent: held.lane == Lane::Urgent, leaves: held.leaves.clone() };
+        let Some(append) = self.appends.get_mut(&ticket) else { return };
+        let intake = DurableAppend { urgent: append.lane == Lane::Urgent, leaves: append.leaves.clone() };
         match self.store.queue_intake(&intake) {
             Ok(number) => {
-                held.intake = Some(number);
+                append.intake = Some(number);
                 self.step(LogWriterInput::Queued(ticket));
             }
             Err(fault) => self.storage_trouble(fault, WriterStep::Queue(ticket)),
@@ -283,9 +291,10 @@ impl WriterLoop {
     }
 
     fn persist(&mut self, flush: Flush) {
-        let held = flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
-        let leaves: Vec<&PreparedLeaf> = held.clone().flat_map(|held| &held.leaves).collect();
-        let intakes: Vec<u64> = held.filter_map(|held| held.intake).collect();
+        let appends = flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
+        let leaves: Vec<&PreparedLeaf> = appends.clone().flat_map(|append| &append.leaves).collect();
+        let intakes: Vec<u64> = appends.filter_map(|append| append.intake).collect();
+
         match self.store.persist_flush(&self.log, flush.first, &leaves, flush.head, &intakes) {
             Ok(()) => {
                 self.flushed = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
@@ -300,27 +309,28 @@ impl WriterLoop {
 
     /// Moves waiting appends to the durable queue before a pause. Persisted but unsigned leaves are requeued later by the store.
     fn queue_everything(&mut self) {
-        for held in self.appends.values_mut().filter(|held| !held.replies.is_empty()) {
-            let intake = DurableAppend { urgent: held.lane == Lane::Urgent, leaves: std::mem::take(&mut held.leaves) };
-            let queued = match held.intake {
+        for append in self.appends.values_mut().filter(|append| !append.replies.is_empty()) {
+            let intake =
+                DurableAppend { urgent: append.lane == Lane::Urgent, leaves: std::mem::take(&mut append.leaves) };
+            let queued = match append.intake {
                 None if !intake.leaves.is_empty() => self.store.queue_intake(&intake).map(drop),
                 _ => Ok(()),
             };
-            let answer = match queued {
+            let response = match queued {
                 Ok(()) => AppendResponse::Queued,
                 Err(fault) => AppendResponse::Refused(Arc::new(fault)),
             };
-            std::mem::take(&mut held.replies).into_iter().for_each(|reply| reply(answer.clone()));
+            std::mem::take(&mut append.replies).into_iter().for_each(|reply| reply(response.clone()));
         }
     }
 
     /// Frees the memory of persisted leaves. The ticket is kept while a caller awaits a response.
     fn release_leaves(&mut self, ticket: AppendTicket) {
-        let Some(held) = self.appends.get_mut(&ticket) else { return };
-        for key in held.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
+        let Some(append) = self.appends.get_mut(&ticket) else { return };
+        for key in append.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
             self.keyed.remove(&key);
         }
-        if held.replies.is_empty() {
+        if append.replies.is_empty() {
             self.appends.remove(&ticket);
         }
     }
@@ -339,6 +349,7 @@ impl WriterLoop {
             (self.events)(WriterEvent::NoKeys { at: timestamp });
             return self.step(LogWriterInput::Failed(WriterStep::Sign));
         };
+
         let message = checkpoint.bytes_to_sign(timestamp);
         self.signing = Some((checkpoint, timestamp));
         self.signed_with = Some(signing.period.keys.clone());
@@ -381,20 +392,21 @@ impl WriterLoop {
         }
     }
 
-    fn answer(&mut self, ticket: AppendTicket, answer: AppendOutcome) {
-        let Some(held) = self.appends.get_mut(&ticket) else { return };
-        let answer_in_words = public_answer(answer);
-        for reply in std::mem::take(&mut held.replies) {
-            reply(answer_in_words.clone());
+    fn answer(&mut self, ticket: AppendTicket, outcome: AppendOutcome) {
+        let Some(append) = self.appends.get_mut(&ticket) else { return };
+        let response = public_answer(outcome);
+        for reply in std::mem::take(&mut append.replies) {
+            reply(response.clone());
         }
-        held.told = Some(answer_in_words);
-        let refused = matches!(answer, AppendOutcome::Busy | AppendOutcome::TooLarge);
+        append.told = Some(response);
+
+        let refused = matches!(outcome, AppendOutcome::Busy | AppendOutcome::TooLarge);
         if refused {
-            for key in held.leaves.iter().filter_map(|leaf| leaf.publish_key) {
+            for key in append.leaves.iter().filter_map(|leaf| leaf.publish_key) {
                 self.keyed.remove(&key);
             }
         }
-        if refused || held.leaves.is_empty() {
+        if refused || append.leaves.is_empty() {
             self.appends.remove(&ticket);
         }
     }
@@ -408,7 +420,9 @@ impl WriterLoop {
                 Err(fault) => return (self.events)(WriterEvent::StorageTrouble(fault)),
             },
         };
-        let (sign_us, Some(keys)) = (self.sign_us, &self.signed_with) else { return };
+
+        let Some(keys) = &self.signed_with else { return };
+        let sign_us = self.sign_us;
         let note = checkpoint.to_note(keys);
         (self.events)(WriterEvent::FlushSigned(FlushSigned { checkpoint, note, first, before, entries, sign_us }));
     }
@@ -433,11 +447,23 @@ impl WriterLoop {
             gate_open: self.writer.gate_is_open(),
             signed: self.writer.signed_head(),
             outstanding: self.writer.outstanding(),
-            heads_wait: heads.is_some_and(|held| !held.leaves.is_empty()),
+            heads_wait: heads.is_some_and(|append| !append.leaves.is_empty()),
             halted: self.halted,
         };
         *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
+}
+
+/// Reads where the log stood when the writer last ran.
+fn load_resume_state(store: &Store, log: &LogId, fence: &Fence) -> Result<WriterResumeState> {
+    let state = store.own_state(log)?;
+    Ok(WriterResumeState {
+        frontier: state.frontier,
+        signed: state.signed.as_ref().map(|signed| signed.head),
+        signed_at: state.signed.map(|signed| signed.timestamp),
+        pending: state.pending,
+        fence: fence.read()?,
+    })
 }
 
 fn periods(keys: &[SigningPeriod]) -> Vec<LogKeyPeriod> {

@@ -124,29 +124,35 @@ impl LogWriter {
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
         let prepared = match self.prepare(leaves) {
             Ok(prepared) => prepared,
-            Err(fault) => {
-                let fault = Arc::new(fault);
-                return replies.into_iter().for_each(|reply| reply(AppendResponse::Refused(Arc::clone(&fault))));
+            Err(error) => {
+                let error = Arc::new(error);
+                for reply in replies {
+                    reply(AppendResponse::Refused(Arc::clone(&error)));
+                }
+                return;
             }
         };
+
         // The writer thread looks up these keys one by one, so keep them prefetched until the last append completes.
         let prefetch =
             self.store.prefetch_publish_states(prepared.iter().flatten().filter_map(|leaf| leaf.publish_key));
         if let Some(reply) = replies.pop() {
-            replies.push(Box::new(move |answer| {
+            replies.push(Box::new(move |response| {
                 drop(prefetch);
-                reply(answer);
+                reply(response);
             }));
         }
+
         if prepared.iter().any(|leaves| closes(leaves)) {
             // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
             let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
-            let replies = match self.closed.swap(true, Ordering::Relaxed) {
-                true => replies,
-                false => replies.into_iter().map(|reply| self.reopen_if_rejected(reply)).collect(),
-            };
+            let was_closed = self.closed.swap(true, Ordering::Relaxed);
+            if !was_closed {
+                replies = replies.into_iter().map(|reply| self.reopen_if_rejected(reply)).collect();
+            }
             return self.hand_over(running.as_ref(), prepared, replies, lane);
         }
+
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         self.hand_over(running.as_ref(), prepared, replies, lane);
     }
@@ -162,6 +168,8 @@ impl LogWriter {
         })
     }
 
+    /// Sends appends to the writer thread, or queues them durably while it is paused. Refuses them once the log is
+    /// closed.
     fn hand_over(
         &self,
         running: Option<&WriterThread>,
@@ -169,7 +177,7 @@ impl LogWriter {
         replies: Vec<AppendCallback>,
         lane: Lane,
     ) {
-        let mut taken = Vec::with_capacity(appends.len());
+        let mut accepted = Vec::with_capacity(appends.len());
         for (leaves, reply) in appends.into_iter().zip(replies) {
             // CLOSE itself may be repeated: the first try may have found the writer busy.
             if self.closed.load(Ordering::Relaxed) && !closes(&leaves) {
@@ -177,18 +185,22 @@ impl LogWriter {
             } else if running.is_none() {
                 reply(self.queue(leaves, lane));
             } else {
-                taken.push((leaves, reply));
+                accepted.push((leaves, reply));
             }
         }
+
+        // Never wait for the channel. A failed send returns the appends, so that their callers can be answered.
         let Some(running) = running else { return };
-        let (refused, answer) = match running.messages.try_send(WriterMessage::Append { appends: taken, lane }) {
+        let (refused, response) = match running.messages.try_send(WriterMessage::Append { appends: accepted, lane }) {
             Err(TrySendError::Full(WriterMessage::Append { appends, .. })) => (appends, AppendResponse::Busy),
             Err(TrySendError::Disconnected(WriterMessage::Append { appends, .. })) => {
                 (appends, AppendResponse::Unavailable)
             }
             _ => return,
         };
-        refused.into_iter().for_each(|(_, reply)| reply(answer.clone()));
+        for (_, reply) in refused {
+            reply(response.clone());
+        }
     }
 
     /// Like [`LogWriter::append`], but blocks until the response arrives.
@@ -217,7 +229,8 @@ impl LogWriter {
     pub fn roster_changed(&self, keys: Vec<SigningPeriod>, active_hubs: usize) {
         {
             let mut config = self.config.lock().unwrap_or_else(PoisonError::into_inner);
-            (config.keys, config.active_hubs) = (keys.clone(), active_hubs);
+            config.keys = keys.clone();
+            config.active_hubs = active_hubs;
         }
         self.send(WriterMessage::RosterChanged { keys, active_hubs });
     }
@@ -271,48 +284,64 @@ impl LogWriter {
             self.queued.fetch_sub(count, Ordering::Relaxed);
             return AppendResponse::Busy;
         }
-        let queued = self.store.accepted_before(&keys).and_then(|accepted| match accepted {
-            Some(first) => Ok(AppendResponse::Repeated { first }),
-            None => self
-                .store
-                .queue_intake(&DurableAppend { urgent: lane == Lane::Urgent, leaves })
-                .map(|_| AppendResponse::Queued),
-        });
-        queued.unwrap_or_else(|fault| AppendResponse::Refused(Arc::new(fault)))
+
+        match self.store.accepted_before(&keys) {
+            Ok(None) => {}
+            Ok(Some(state)) => return AppendResponse::Repeated { first: state.index },
+            Err(error) => return AppendResponse::Refused(Arc::new(error)),
+        }
+
+        match self.store.queue_intake(&DurableAppend { urgent: lane == Lane::Urgent, leaves }) {
+            Ok(_) => AppendResponse::Queued,
+            Err(error) => AppendResponse::Refused(Arc::new(error)),
+        }
     }
 
+    /// Does the slow part of several appends in the caller's thread: writes large envelopes to disk, and encrypts
+    /// objects.
     fn prepare(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
-        let mut out = Vec::with_capacity(appends.len());
+        let mut prepared_appends = Vec::with_capacity(appends.len());
         let mut objects = Vec::new();
-        let mut owners = Vec::new();
-        for (append, leaves) in appends.into_iter().enumerate() {
+        let mut object_positions = Vec::new();
+        for (append_number, leaves) in appends.into_iter().enumerate() {
             let mut prepared = Vec::with_capacity(leaves.len());
-            for (row, leaf) in leaves.into_iter().enumerate() {
+            for (leaf_number, leaf) in leaves.into_iter().enumerate() {
                 if let Some(object) = leaf.object {
-                    owners.push((append, row));
+                    object_positions.push((append_number, leaf_number));
                     objects.push(object);
                 }
+
+                let envelope = match leaf.envelope {
+                    Some(bytes) => Some(self.store.envelopes.spooled(bytes)?),
+                    None => None,
+                };
                 prepared.push(PreparedLeaf {
                     entry: leaf.entry,
                     opening: leaf.opening,
                     audit: leaf.audit,
-                    envelope: leaf.envelope.map(|bytes| self.store.envelopes.spooled(bytes)).transpose()?,
+                    envelope,
                     object: None,
                     deliveries: leaf.deliveries,
                     publish_key: leaf.publish_key,
                     statements: leaf.statements.iter().map(|number| number.0).collect(),
                 });
             }
-            out.push(prepared);
+            prepared_appends.push(prepared);
         }
+
+        // All objects are encrypted together, so that their keys share one disk sync. Each then goes back to its
+        // leaf.
         if !objects.is_empty() {
-            for ((append, row), object) in owners.into_iter().zip(self.store.objects.encrypt_objects(objects)?) {
-                if let Some(leaf) = out.get_mut(append).and_then(|leaves| leaves.get_mut(row)) {
+            let encrypted = self.store.objects.encrypt_objects(objects)?;
+            for ((append_number, leaf_number), object) in object_positions.into_iter().zip(encrypted) {
+                if let Some(leaf) =
+                    prepared_appends.get_mut(append_number).and_then(|leaves| leaves.get_mut(leaf_number))
+                {
                     leaf.object = Some(object);
                 }
             }
         }
-        Ok(out)
+        Ok(prepared_appends)
     }
 }
 

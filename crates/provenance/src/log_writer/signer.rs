@@ -65,7 +65,11 @@ impl Signers {
 
     /// Records one signature, and returns the outcome once both have arrived. Ignores abandoned jobs.
     pub(crate) fn take(&mut self, half: SignatureHalf) -> Option<SigningOutcome> {
-        let parts = self.parts.as_mut().filter(|_| half.job == self.job)?;
+        if half.job != self.job {
+            return None;
+        }
+
+        let parts = self.parts.as_mut()?;
         parts.took = parts.took.max(half.took);
         match half.result {
             SignatureResult::P384(result) => parts.p384 = Some(result),
@@ -74,6 +78,7 @@ impl Signers {
         if parts.p384.is_none() || parts.ml_dsa_65.is_none() {
             return None;
         }
+
         let PartialSignatures { p384: Some(p384), ml_dsa_65: Some(ml_dsa_65), took } = self.parts.take()? else {
             return None;
         };

@@ -21,22 +21,27 @@ impl Logs {
         first: u64,
         entries: &[&Entry],
     ) -> Result<()> {
-        let open_start = first - first % BUNDLE_LEAVES;
+        let bundle_start = first - first % BUNDLE_LEAVES;
         let end = first + entries.len() as u64;
         let mut rows = entries.iter().map(|entry| stored_bytes(&entry.leaf, entry.header.as_deref()));
-        if end - open_start < BUNDLE_LEAVES {
+
+        // If the open bundle does not become full, the leaves only extend the tail of single rows.
+        if end - bundle_start < BUNDLE_LEAVES {
             for (index, row) in (first..).zip(rows) {
                 batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row);
             }
             return Ok(());
         }
-        let mut bundle = self.tail(number, open_start..first)?;
-        if bundle.len() as u64 != first - open_start {
+
+        // Otherwise the stored tail becomes the start of that bundle.
+        let mut bundle = self.tail(number, bundle_start..first)?;
+        if bundle.len() as u64 != first - bundle_start {
             return Err(StoreError::Inconsistent { what: "tail" });
         }
-        for index in open_start..first {
+        for index in bundle_start..first {
             batch.delete(Cf::Tail, Key::leaf(number, LeafIndex(index)));
         }
+
         for index in first..end {
             bundle.extend(rows.next());
             if (index + 1) % BUNDLE_LEAVES == 0 {
@@ -44,6 +49,8 @@ impl Logs {
                 bundle.clear();
             }
         }
+
+        // The leaves that fill no bundle are the new tail.
         let rest_start = end - bundle.len() as u64;
         for (index, row) in (rest_start..).zip(bundle) {
             batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row);
@@ -61,6 +68,7 @@ impl Logs {
                 batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row.to_bytes());
             }
         }
+
         for gone in bundle..full_bundles {
             batch.delete(Cf::Bundle, Key::log(number).then_number(gone));
             batch.delete(Cf::Gap, Key::log(number).then_number(gone));
@@ -75,24 +83,29 @@ impl Logs {
     pub(crate) fn stored_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
         let key = Key::log(number).then_number(range.start / BUNDLE_LEAVES);
         let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-        let in_bundle = |bundle: &[u8]| unframe(bundle, range.start % BUNDLE_LEAVES, count);
-        let mut rows = match self.db.read(Cf::Bundle, &key, in_bundle)? {
+        let parse_bundle = |bundle: &[u8]| unframe(bundle, range.start % BUNDLE_LEAVES, count);
+
+        // A bundle that is not full yet is stored as single rows, the tail.
+        let mut rows = match self.db.read(Cf::Bundle, &key, parse_bundle)? {
             Some(rows) => rows?,
             None => self.tail(number, range.clone())?.iter().map(|row| StoredRow::parse(row)).collect::<Result<_>>()?,
         };
+
         if rows.len() < count
             && let Some(bundle) = self.db.get(Cf::Bundle, &key)?
         {
             // The bundle became full between the two reads.
-            rows = in_bundle(&bundle)?;
+            rows = parse_bundle(&bundle)?;
         }
+
         if rows.len() == count {
             return Ok(rows);
         }
-        Err(match self.db.contains(Cf::Gap, &key)? {
-            true => StoreError::Gap { first: LeafIndex(range.start), end: LeafIndex(range.end) },
-            false => StoreError::Inconsistent { what: "bundle" },
-        })
+        // A repair marks the bundles that are being fetched again.
+        if self.db.contains(Cf::Gap, &key)? {
+            return Err(StoreError::Gap { first: LeafIndex(range.start), end: LeafIndex(range.end) });
+        }
+        Err(StoreError::Inconsistent { what: "bundle" })
     }
 
     fn tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {

@@ -26,6 +26,7 @@ impl Logs {
         }
         Ok(gaps)
     }
+
     /// Fills a whole gap with entries that the caller has checked against their leaves. The leaves must match the stored tree,
     /// which was verified against a signed head when the gap was found.
     ///
@@ -38,6 +39,7 @@ impl Logs {
         if hashes_in_tree(&self.db, number, &range).is_none_or(|known| known != hashes) {
             return Err(StoreError::Refilled { first: LeafIndex(range.start) });
         }
+
         let rows: Vec<&Entry> = entries.iter().collect();
         let mut batch = self.db.batch();
         Self::index_entries(&mut batch, number, range.start, &rows, &hashes);

@@ -96,6 +96,8 @@ pub(crate) fn scan(db: &Db, log: LogNumber) -> impl Iterator<Item = Result<(Leaf
         Err(error) => vec![Err(error)],
     };
     let mut new = bitmaps.flat_map(expand).peekable();
+
+    // Merge the two ascending sequences. A leaf's row overrides its bit.
     std::iter::from_fn(move || match (rows.peek(), new.peek()) {
         (Some(Ok((row, _))), Some(Ok((bit, _)))) => match row.cmp(bit) {
             Ordering::Less => rows.next(),
@@ -117,8 +119,11 @@ fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LogNumber, Leaf
     for (log, index) in leaves {
         let (byte, bit) = position(index);
         let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
-        mask.get_mut(byte).into_iter().for_each(|byte| *byte |= bit);
+        if let Some(byte) = mask.get_mut(byte) {
+            *byte |= bit;
+        }
     }
+
     for ((log, first), mask) in masks {
         let key = bitmap_key(log, LeafIndex(first));
         let before = read_bitmap(batch.db(), &key)?;
@@ -134,7 +139,8 @@ fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LogNumber, Leaf
 }
 
 fn read_bitmap(db: &Db, key: &Key) -> Result<Bitmap> {
-    db.get(Cf::Inbox, key)?.map_or(Ok(Bitmap::default()), |bytes| bytes.try_into().map_err(|_| inconsistent()))
+    let Some(bytes) = db.get(Cf::Inbox, key)? else { return Ok(Bitmap::default()) };
+    bytes.try_into().map_err(|_| inconsistent())
 }
 
 fn parse_row((key, value): Row) -> Result<(LeafIndex, InboxEntry)> {

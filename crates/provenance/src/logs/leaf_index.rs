@@ -90,16 +90,24 @@ pub(crate) fn shorten(db: &Db) -> Result<()> {
     for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
         for row in db.scan(cf, &[], None) {
             let (key, value) = row?;
+
+            // An interrupted migration has already converted some keys.
             if key.len() == INDEX_KEY_BYTES {
                 continue;
             }
+
+            // The old hash index has the log's number in its keys, and the old header index in its values.
             let index = LeafIndex(last_number(&value).ok_or_else(inconsistent)?);
-            let log = if cf == Cf::LeafByHash { &key } else { &value };
-            let (log, after) = log.split_first_chunk::<4>().ok_or_else(inconsistent)?;
-            let log = LogNumber(u32::from_be_bytes(*log));
-            let short = if cf == Cf::LeafByHash { by_hash(log, after, index) } else { by_header(&key, log, index) };
+            let short_key = if cf == Cf::LeafByHash {
+                let (log, hash) = key.split_first_chunk::<4>().ok_or_else(inconsistent)?;
+                by_hash(LogNumber(u32::from_be_bytes(*log)), hash, index)
+            } else {
+                let log = value.first_chunk::<4>().ok_or_else(inconsistent)?;
+                by_header(&key, LogNumber(u32::from_be_bytes(*log)), index)
+            };
             batch.delete(cf, &key);
-            batch.put(cf, short, []);
+            batch.put(cf, short_key, []);
+
             changed += 1;
             if changed % ROWS_PER_BATCH == 0 {
                 std::mem::replace(&mut batch, db.batch()).commit()?;

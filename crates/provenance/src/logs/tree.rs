@@ -80,26 +80,30 @@ impl EdgeTiles {
 
     /// Truncates tiles and edges to `size` leaves.
     pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LogNumber, size: TreeSize) -> Result<Self> {
-        let mut out = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
+        let mut truncated = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
-            let below = u32::from(level) * u32::from(TILE_HEIGHT);
-            let complete = size.0 >> below;
-            let full_tiles = self.size >> (below + u32::from(TILE_HEIGHT));
-            let open_tile = complete >> TILE_HEIGHT;
-            let mut hashes = if open_tile < full_tiles {
-                let bytes = db.get(Cf::Tile, tile_key(log, level, open_tile))?;
+            // Each hash on this level covers 2^height leaves.
+            let height = u32::from(level) * u32::from(TILE_HEIGHT);
+            let remaining_hashes = size.0 >> height;
+            let full_tiles = self.size >> (height + u32::from(TILE_HEIGHT));
+            let edge_tile = remaining_hashes >> TILE_HEIGHT;
+
+            // The new edge is the start of a tile that was full, or else of the old edge.
+            let mut hashes = if edge_tile < full_tiles {
+                let bytes = db.get(Cf::Tile, tile_key(log, level, edge_tile))?;
                 bytes.as_deref().and_then(parse_hashes).ok_or(StoreError::Inconsistent { what: "tile" })?
             } else {
                 edge.clone()
             };
-            hashes.truncate(complete as usize % TILE_WIDTH);
-            for tile in open_tile..full_tiles {
+            hashes.truncate(remaining_hashes as usize % TILE_WIDTH);
+
+            for tile in edge_tile..full_tiles {
                 batch.delete(Cf::Tile, tile_key(log, level, tile));
             }
             batch.put(Cf::Edge, Key::log(log).then_byte(level), concat(&hashes));
-            out.levels.push(hashes);
+            truncated.levels.push(hashes);
         }
-        Ok(out)
+        Ok(truncated)
     }
 
     /// The hashes in the partial (rightmost) tile of a level.
@@ -107,8 +111,8 @@ impl EdgeTiles {
         self.levels.get(usize::from(level)).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Appends one leaf hash; `full` gets every tile that it completes, with level and number.
-    pub(crate) fn push(&mut self, leaf: NodeHash, full: &mut dyn FnMut(u8, u64, &[NodeHash])) {
+    /// Appends one leaf hash; `on_full_tile` gets every tile that it completes, with level and number.
+    pub(crate) fn push(&mut self, leaf: NodeHash, on_full_tile: &mut dyn FnMut(u8, u64, &[NodeHash])) {
         self.size += 1;
         let mut carried = Some(leaf);
         let mut complete = self.size;
@@ -121,7 +125,7 @@ impl EdgeTiles {
             hashes.push(hash);
             complete >>= TILE_HEIGHT;
             if hashes.len() == TILE_WIDTH {
-                full(level, complete - 1, hashes);
+                on_full_tile(level, complete - 1, hashes);
                 carried = Some(perfect_root(hashes));
                 hashes.clear();
             }
@@ -162,6 +166,7 @@ impl<'a> LogTree<'a> {
         if size > self.size() {
             return Err(absent());
         }
+
         let mut hashes = Vec::new();
         let mut start = 0u64;
         for level in (0..48u8).rev().filter(|level| size.0 >> level & 1 == 1) {
@@ -187,6 +192,7 @@ impl<'a> LogTree<'a> {
         if let Some(tile) = self.tiles.borrow().get(&(level, number)) {
             return Ok(Some(Rc::clone(tile)));
         }
+
         let full_tiles = self.edges.size.checked_shr((u32::from(level) + 1) * u32::from(TILE_HEIGHT)).unwrap_or(0);
         let hashes = if number < full_tiles {
             stored_tile(self.db, self.log, level, number)?.ok_or(StoreError::Inconsistent { what: "tile" })?
@@ -196,6 +202,7 @@ impl<'a> LogTree<'a> {
                 _ => return Ok(None),
             }
         };
+
         let tile = Rc::new(expand(hashes));
         self.tiles.borrow_mut().insert((level, number), Rc::clone(&tile));
         Ok(Some(tile))

@@ -22,8 +22,8 @@ impl Objects {
     /// Deletes the records that a new copy replaces: one from the same leaf, and those whose payload is lost.
     pub(crate) fn drop_replaced(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         for record in self.catalog.object_records(&object.uuid)? {
-            let is_meant = record.object.log == object.log && record.object.version == object.version;
-            if is_meant && (record.object.index == object.index || self.has_lost_payload(&record)?) {
+            let is_same_version = record.object.log == object.log && record.object.version == object.version;
+            if is_same_version && (record.object.index == object.index || self.has_lost_payload(&record)?) {
                 delete_record(batch, &self.logs.object_key(&record.object)?, &record)?;
                 self.keys.note_read(EncryptedItem::Object(record.object), &Ok(()));
             }

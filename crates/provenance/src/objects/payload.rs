@@ -15,7 +15,11 @@ use crate::objects::{Objects, payload_context};
 use crate::record::ObjectRef;
 
 /// An object's payload or a queued document, not yet committed. If dropped, it is deleted and its key never reaches disk.
-pub struct NewPayload(PayloadContent, Option<CatalogEntry>, Option<EnvelopeKey>);
+pub struct NewPayload {
+    content: PayloadContent,
+    entry: Option<CatalogEntry>,
+    envelope_key: Option<EnvelopeKey>,
+}
 
 /// The data needed to recreate an envelope from the last bytes of a stored payload.
 #[derive(Debug, Encode, Decode)]
@@ -31,39 +35,44 @@ pub(crate) struct EnvelopeKey {
 
 enum PayloadContent {
     Plain(Zeroizing<Vec<u8>>),
-    Encrypted { key: DataKey, context: EncryptionContext, len: u64, held: StoredBytes },
+    Encrypted { key: DataKey, context: EncryptionContext, len: u64, ciphertext: StoredBytes },
 }
 
 impl NewPayload {
+    fn new(content: PayloadContent) -> Self {
+        Self { content, entry: None, envelope_key: None }
+    }
+
     /// Attaches the catalog entry of the object whose payload this is. Without one the object is stored unindexed.
     #[must_use]
     pub fn with_entry(self, entry: CatalogEntry) -> Self {
-        Self(self.0, Some(entry), self.2)
+        Self { entry: Some(entry), ..self }
     }
 
     pub(super) fn in_chunks(key: DataKey, context: EncryptionContext, stored: PiecesRef) -> Self {
-        Self(PayloadContent::Encrypted { key, context, len: stored.len, held: StoredBytes::Pieces(stored) }, None, None)
+        Self::new(PayloadContent::Encrypted { key, context, len: stored.len, ciphertext: StoredBytes::Pieces(stored) })
     }
 
     /// Lets the envelope be recreated from the payload, if that fits in memory.
     pub(super) fn with_envelope_key(mut self, sealed: Vec<u8>, payload_bytes: u64) -> Self {
         if self.len() <= MEMORY_BYTES_MAX as u64 {
-            self.2 = u32::try_from(payload_bytes).ok().map(|payload_bytes| EnvelopeKey { payload_bytes, sealed });
+            self.envelope_key =
+                u32::try_from(payload_bytes).ok().map(|payload_bytes| EnvelopeKey { payload_bytes, sealed });
         }
         self
     }
 
     pub(crate) fn take_entry(&mut self) -> Option<CatalogEntry> {
-        self.1.take()
+        self.entry.take()
     }
 
     pub(crate) fn take_envelope_key(&mut self) -> Option<EnvelopeKey> {
-        self.2.take()
+        self.envelope_key.take()
     }
 
     /// Plaintext length in bytes.
     pub fn len(&self) -> u64 {
-        match &self.0 {
+        match &self.content {
             PayloadContent::Plain(bytes) => bytes.len() as u64,
             PayloadContent::Encrypted { len, .. } => *len,
         }
@@ -77,7 +86,7 @@ impl NewPayload {
 
 impl From<Zeroizing<Vec<u8>>> for NewPayload {
     fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
-        Self(PayloadContent::Plain(bytes), None, None)
+        Self::new(PayloadContent::Plain(bytes))
     }
 }
 
@@ -107,14 +116,14 @@ impl PayloadWriter {
         let Self { cutter, mut pieces, key, cipher, context } = self;
         let rest = cutter.rest(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
         // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.
-        let (len, held) = if pieces.count() == 0 {
+        let (len, ciphertext) = if pieces.count() == 0 {
             (rest.len() as u64, StoredBytes::Whole(cipher.seal_whole(&rest)?))
         } else {
             pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
             let pieces = pieces.finish()?;
             (pieces.len, StoredBytes::Pieces(pieces))
         };
-        Ok(NewPayload(PayloadContent::Encrypted { key, context, len, held }, None, None))
+        Ok(NewPayload::new(PayloadContent::Encrypted { key, context, len, ciphertext }))
     }
 
     /// Like [`PayloadWriter::finish`], where the last `payload_bytes` are the plaintext of an envelope with this key. The envelope
@@ -187,13 +196,15 @@ impl Objects {
 
     /// Encrypts a payload if necessary. The caller must persist the returned key before the ciphertext.
     pub(crate) fn encrypted(&self, context: &EncryptionContext, payload: NewPayload) -> Result<(DataKey, StoredBytes)> {
-        match payload.0 {
+        match payload.content {
             PayloadContent::Plain(bytes) => {
                 let mut writer = self.writer_for(context.clone())?;
                 writer.write_all(&bytes).map_err(StoreError::of_stream)?;
                 self.encrypted(context, writer.finish()?)
             }
-            PayloadContent::Encrypted { key, context: of, held, .. } if of == *context => Ok((key, held)),
+            PayloadContent::Encrypted { key, context: used_context, ciphertext, .. } if used_context == *context => {
+                Ok((key, ciphertext))
+            }
             PayloadContent::Encrypted { .. } => {
                 Err(StoreError::Inconsistent { what: "payload encrypted for another object" })
             }

@@ -64,8 +64,8 @@ impl PayloadReader {
         self.following.as_mut()?.chunked()
     }
 
-    pub(crate) fn open(db: &Arc<Db>, held: StoredBytes, cipher: PieceCipher) -> Result<Self> {
-        match held {
+    pub(crate) fn open(db: &Arc<Db>, stored: StoredBytes, cipher: PieceCipher) -> Result<Self> {
+        match stored {
             StoredBytes::Whole(ciphertext) => {
                 let plain = cipher.open_whole(ciphertext)?;
                 Ok(Self { len: plain.len() as u64, plain, read: 0, following: None })
@@ -97,7 +97,8 @@ impl PayloadReader {
             && let Some(following) = &mut self.following
             && let Some(plain) = following.next()?
         {
-            (self.plain, self.read) = (plain, 0);
+            self.plain = plain;
+            self.read = 0;
         }
         Ok(self.plain.get(self.read..).unwrap_or_default())
     }
@@ -134,7 +135,11 @@ impl Remaining for RemainingChunks {
     }
 
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        let payload = self.payload.take().map_or_else(|| self.view.reported(self.view.payload()), Ok)?;
+        let payload = match self.payload.take() {
+            Some(payload) => payload,
+            None => self.view.reported(self.view.payload())?,
+        };
+
         let mut piece = Read::take(self.payload.insert(payload), PIECE_BYTES as u64);
         let mut plain = Zeroizing::new(Vec::with_capacity(PIECE_BYTES));
         let read = self.view.reported(piece.read_to_end(&mut plain).map_err(StoreError::of_stream))?;
@@ -201,44 +206,52 @@ impl Objects {
         mut admit: impl FnMut(usize, &VersionDetails) -> Option<T>,
     ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
         let mut admitted = Vec::new();
-        let mut keys = Vec::new();
+        let mut row_keys = Vec::new();
         for (number, (record, unlocked)) in records.iter().zip(self.catalog.unlock_each(records)?).enumerate() {
-            let Some((token, key)) = unlocked.and_then(|(details, key)| Some((admit(number, &details)?, key))) else {
-                continue;
-            };
+            let Some((details, key)) = unlocked else { continue };
+            let Some(token) = admit(number, &details) else { continue };
             let cipher = self.keys.data_keys()?.piece_cipher(&key, &payload_context(&record.object))?;
-            keys.push(self.logs.object_key(&record.object)?);
+            row_keys.push(self.logs.object_key(&record.object)?);
             admitted.push((token, record.object, cipher));
         }
-        let rows = self.db.get_many(Cf::Payload, &keys)?;
-        let opened = admitted.into_iter().zip(rows).filter_map(|((token, object, cipher), row)| {
-            let plain = cipher.open_whole(row?).ok()?;
+
+        let rows = self.db.get_many(Cf::Payload, &row_keys)?;
+        let mut payloads = Vec::new();
+        for ((token, object, cipher), row) in admitted.into_iter().zip(rows) {
+            // A payload that is stored in pieces has no row here.
+            let Some(ciphertext) = row else { continue };
+            let Ok(plaintext) = cipher.open_whole(ciphertext) else { continue };
             self.keys.note_read(EncryptedItem::Object(object), &Ok(()));
-            Some((token, plain))
-        });
-        Ok(opened.collect())
+            payloads.push((token, plaintext));
+        }
+        Ok(payloads)
     }
 
     fn open_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
         let id = record.data_key.ok_or(StoreError::Erased)?;
-        let held = self.db.held(Cf::Payload, &key)?.ok_or(StoreError::PayloadLost)?;
-        self.open_held(id, &payload_context(object), held).map(Some)
+        let ciphertext = self.db.held(Cf::Payload, &key)?.ok_or(StoreError::PayloadLost)?;
+        self.open_held(id, &payload_context(object), ciphertext).map(Some)
     }
 
-    /// Whether the data key `id` decrypts `held`. After a loss of `erase/`, an old row may refer to a missing key or to another
+    /// Whether the data key `id` decrypts `ciphertext`. After a loss of `erase/`, an old row may refer to a missing key or to another
     /// payload's key, which must not cause an error or be destroyed.
-    pub(crate) fn is_own_key(&self, id: DataKeyId, context: &EncryptionContext, held: StoredBytes) -> Result<bool> {
-        Ok(if_readable(self.open_held(id, context, held))?.is_some())
+    pub(crate) fn is_own_key(
+        &self,
+        id: DataKeyId,
+        context: &EncryptionContext,
+        ciphertext: StoredBytes,
+    ) -> Result<bool> {
+        Ok(if_readable(self.open_held(id, context, ciphertext))?.is_some())
     }
 
     pub(crate) fn open_held(
         &self,
         id: DataKeyId,
         context: &EncryptionContext,
-        held: StoredBytes,
+        ciphertext: StoredBytes,
     ) -> Result<PayloadReader> {
-        PayloadReader::open(&self.db, held, self.keys.data_keys()?.stored_piece_cipher(id, context)?)
+        PayloadReader::open(&self.db, ciphertext, self.keys.data_keys()?.stored_piece_cipher(id, context)?)
     }
 }

@@ -30,6 +30,8 @@ impl ViewWriter<'_> {
     /// `envelope` is as in [`PayloadWriter::finish_with_envelope_key`].
     pub fn finish(self, units: &Units, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
         let Self { objects, object, spool } = self;
+
+        // A view that is small, or cannot be split into chunks, is stored as it was written.
         let survey = if units.len() >= UNITS_MIN { ViewSurvey::read(spool.read_back(), units)? } else { None };
         let Some(survey) = survey else {
             return match envelope {
@@ -37,17 +39,22 @@ impl ViewWriter<'_> {
                 None => spool.finish(),
             };
         };
+
         // The spool's key has used its nonces, so the manifest needs another.
         let keys = objects.keys.data_keys()?;
         let key = keys.fresh()?;
         let context = payload_context(&object);
         let cipher = keys.piece_cipher(&key, &context)?;
-        let envelope =
-            envelope.map(|(key, bytes)| cipher.seal_envelope_key(key).map(|sealed| (sealed, bytes))).transpose()?;
+        let sealed_envelope_key = match envelope {
+            Some((envelope_key, payload_bytes)) => Some((cipher.seal_envelope_key(envelope_key)?, payload_bytes)),
+            None => None,
+        };
+
+        // Only the units that an earlier version lacks are written.
         let base = objects.base_for(&object)?;
         let stored = survey.write(&objects.db, object.uuid, base, cipher, spool.read_back())?;
         let payload = NewPayload::in_chunks(key, context, stored);
-        Ok(match envelope {
+        Ok(match sealed_envelope_key {
             Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),
             None => payload,
         })
@@ -81,6 +88,7 @@ impl Objects {
         };
         let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
         let Some(data_key) = record.and_then(|record| record.data_key) else { return Ok(None) };
+
         let cipher = self.keys.data_keys()?.stored_piece_cipher(data_key, &payload_context(object));
         let view = cipher.and_then(|cipher| ChunkedView::read(&self.db, id, cipher));
         // A readable manifest says nothing about the chunks, so it does not clear an earlier failure.

@@ -50,6 +50,8 @@ impl Store {
         let schema = databases.main.schema().to_owned();
         let db = Db::postgres(databases, path);
         db.refuse_if_moved()?;
+
+        // A replica cannot migrate the schema, so it needs exactly its own version.
         match schema_version(&db)? {
             SCHEMA_VERSION => {}
             0 => return Err(PostgresError::Empty { schema }.into()),
@@ -59,9 +61,16 @@ impl Store {
                 return Err(StoreError::Unusable(Problem::hinted(message, "upgrade and start the writer first")));
             }
         }
+
         let store = Self::on(db)?;
-        let db = Arc::downgrade(&store.db);
-        let sightings = Arc::clone(&store.sightings.sighting_changes);
+        store.forward_changes(replica);
+        Ok(store)
+    }
+
+    /// Reports the writer's commits to this store's listeners, as if they had been made here.
+    fn forward_changes(&self, replica: &Replica) {
+        let weak_db = Arc::downgrade(&self.db);
+        let sightings = Arc::clone(&self.sightings.sighting_changes);
         replica.on_change(move |changes| {
             let mut recent = sightings.lock().unwrap_or_else(PoisonError::into_inner);
             match &changes.sighted {
@@ -69,10 +78,12 @@ impl Store {
                 None => recent.record_all(),
             }
             drop(recent);
-            if let Some(db) = db.upgrade().filter(|_| changes.objects) {
+
+            if changes.objects
+                && let Some(db) = weak_db.upgrade()
+            {
                 db.notify_change();
             }
         });
-        Ok(store)
     }
 }

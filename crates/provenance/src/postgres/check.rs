@@ -48,9 +48,9 @@ pub(super) fn check(servers: &PgServers, primary: &Connection) -> Result<Databas
     Ok(status)
 }
 
+/// Refuses a server whose settings could lose an acknowledged commit. With `single_server`, no standby is required.
 fn judge(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<(), PostgresError> {
     let refuse = |reason, remedy| Err(PostgresError::Unsafe { host: status.primary.clone(), reason, remedy });
-    let commit = status.synchronous_commit.as_str();
     if status.version < VERSION_MIN {
         let reason = format!("version {} lacks idle_session_timeout", status.version);
         return refuse(reason, "use version 14 or later");
@@ -58,17 +58,22 @@ fn judge(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<()
     if fsync != "on" {
         return refuse("fsync is off, so a power cut loses commits".into(), "set fsync = on");
     }
-    if commit == "off" || !(single_server || matches!(commit, "on" | "remote_apply")) {
+
+    let commit = status.synchronous_commit.as_str();
+    let waits_for_standby = matches!(commit, "on" | "remote_apply");
+    if commit == "off" || (!single_server && !waits_for_standby) {
         let reason = format!("synchronous_commit is `{commit}`, so commits return before they are safe");
         return refuse(reason, "set synchronous_commit = on");
     }
-    if !single_server && status.synchronous_standby_names.trim().is_empty() {
+
+    let has_standby_configured = !status.synchronous_standby_names.trim().is_empty();
+    if !single_server && !has_standby_configured {
         return refuse(
             "there is no synchronous standby (synchronous_standby_names is empty), so a failover loses commits".into(),
             "add one (Patroni: synchronous_mode and synchronous_mode_strict), or accept the risk with single_server = true",
         );
     }
-    if status.standbys == 0 && !status.synchronous_standby_names.trim().is_empty() {
+    if has_standby_configured && status.standbys == 0 {
         let detail = format!("{}: no synchronous standby is connected, so commits would wait", status.primary);
         return Err(PostgresError::Unavailable { detail });
     }

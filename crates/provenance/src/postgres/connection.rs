@@ -56,21 +56,30 @@ impl Connection {
     ) -> Result<Self, PgSessionError> {
         let (jobs, inbox) = channel::<Job>();
         let (report, connected) = channel();
+
         std::thread::Builder::new().name("postgres".into()).spawn(move || {
             let _permit = permit;
+
+            // The server's warnings arrive through a callback. A commit checks for them afterwards.
             let warning = Arc::new(Mutex::new(None));
-            let noted = Arc::clone(&warning);
-            config.notice_callback(move |notice| *lock(&noted) = Some(notice.message().to_owned()));
+            let last_warning = Arc::clone(&warning);
+            config.notice_callback(move |notice| *lock(&last_warning) = Some(notice.message().to_owned()));
+
             match connect_directly(&config, tls) {
                 Ok(client) => {
                     let mut session = PgSession { client, statements: HashMap::new(), warning };
                     drop(report.send(Ok(())));
-                    inbox.iter().for_each(|job| job(&mut session));
+                    // This ends when the `Connection` is dropped.
+                    for job in inbox {
+                        job(&mut session);
+                    }
                 }
-                Err(fault) => drop(report.send(Err(fault))),
+                Err(error) => drop(report.send(Err(error))),
             }
         })?;
-        connected.recv_timeout(CONNECT_TIMEOUT)??;
+
+        let outcome = connected.recv_timeout(CONNECT_TIMEOUT)?;
+        outcome?;
         Ok(Self { jobs, server })
     }
 
@@ -119,7 +128,10 @@ impl PgSession {
     pub(super) fn commit(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, PgSessionError> {
         self.take_warning();
         let row = self.query_one(sql, parameters)?;
-        self.take_warning().map_or(Ok(row), |warning| Err(PgSessionError::new(warning)))
+        match self.take_warning() {
+            Some(warning) => Err(PgSessionError::new(warning)),
+            None => Ok(row),
+        }
     }
 
     fn take_warning(&self) -> Option<String> {

@@ -18,17 +18,17 @@ const UNTRUSTED: &str = "`ca_file` must hold the authority of the server's certi
 pub(super) fn remedy(error: &postgres::Error) -> Option<&'static str> {
     // These two errors have no specific code, so match on their text.
     if let Some(reported) = error.as_db_error() {
-        return reported.message().to_ascii_lowercase().starts_with("unsupported startup parameter").then_some(POOLER);
+        let is_pooler = reported.message().to_ascii_lowercase().starts_with("unsupported startup parameter");
+        return if is_pooler { Some(POOLER) } else { None };
     }
     let cause = error.source()?;
     if cause.to_string() == "server does not support TLS" {
         return Some(NO_TLS);
     }
-    let rustls::Error::InvalidCertificate(problem) =
-        cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()?
-    else {
-        return None;
-    };
+
+    // A TLS error arrives wrapped in an I/O error.
+    let tls_error = cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()?;
+    let rustls::Error::InvalidCertificate(problem) = tls_error else { return None };
     Some(match problem {
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => WRONG_NAME,
         CertificateError::Expired

@@ -65,7 +65,7 @@ struct ReplicationState {
     history: VecDeque<((u64, u64), Instant)>,
     /// The counters of the server that is being read.
     current: CommitCounters,
-    /// The latest call of `catch_up`.
+    /// The latest call of [`ReplicaPoller::catch_up`].
     wanted: Instant,
 }
 
@@ -79,6 +79,7 @@ struct ServerPoll {
 }
 
 impl ReplicaPoller {
+    /// Starts one polling thread for each server, and waits for the first results.
     pub(super) fn start(servers: &Arc<PgServers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
         let polls = (0..servers.count()).map(|_| None).collect();
         let current = CommitCounters::default();
@@ -92,26 +93,41 @@ impl ReplicaPoller {
             wanted: Condvar::new(),
             listeners: Mutex::default(),
         });
+
+        // The threads hold weak references, so they end when the poller is dropped.
         for server in 0..servers.count() {
             let follower = Arc::downgrade(&follower);
             let servers = Arc::clone(servers);
             let thread = std::thread::Builder::new().name("postgres-follow".into());
             thread.spawn(move || watch(&follower, &servers, server)).map_err(PgSessionError::from)?;
         }
+
+        follower.wait_for_first_polls(servers)?;
+        Ok(follower)
+    }
+
+    /// Waits until the newest commit is known or every server was tried. Fails if no server answered, or if the tables
+    /// are those of a newer release.
+    fn wait_for_first_polls(&self, servers: &PgServers) -> Result<(), PostgresError> {
         let is_starting =
             |state: &mut ReplicationState| state.history.is_empty() && state.polls.iter().any(Option::is_none);
-        let state =
-            follower.polled.wait_while(lock(&follower.state), is_starting).unwrap_or_else(PoisonError::into_inner);
-        match state.polls.iter().flatten().flatten().map(|poll| poll.layout).max() {
-            Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
-            Some(_) => drop(state),
-            None => {
-                let polls = state.polls.iter().enumerate();
-                let faults = polls.filter_map(|(server, poll)| Some((server, poll.as_ref()?.as_ref().err()?.clone())));
-                return Err(servers.explain(faults.collect()));
+        let state = self.polled.wait_while(lock(&self.state), is_starting).unwrap_or_else(PoisonError::into_inner);
+
+        let mut newest_layout = None;
+        let mut errors = Vec::new();
+        for (server, poll) in state.polls.iter().enumerate() {
+            match poll {
+                Some(Ok(poll)) => newest_layout = newest_layout.max(Some(poll.layout)),
+                Some(Err(error)) => errors.push((server, error.clone())),
+                None => {}
             }
         }
-        Ok(follower)
+
+        match newest_layout {
+            Some(found) if found > LAYOUT => Err(PostgresError::NewerLayout { found }),
+            Some(_) => Ok(()),
+            None => Err(servers.explain(errors)),
+        }
     }
 
     pub(super) fn lag(&self) -> Duration {
@@ -131,6 +147,7 @@ impl ReplicaPoller {
         let mut state = lock(&self.state);
         state.wanted = state.wanted.max(since);
         self.wanted.notify_all();
+
         let is_behind = |state: &mut ReplicationState| state.complete_at(&state.current).is_none_or(|at| at < since);
         let waited = self.polled.wait_timeout_while(state, timeout.saturating_sub(since.elapsed()), is_behind);
         let is_current = !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
@@ -143,9 +160,12 @@ impl ReplicaPoller {
         lock(&self.listeners).all.push(listener);
     }
 
+    /// Records the result of polling a server, and directs reads to the server that is now the best.
     fn record(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
         let mut state = lock(&self.state);
-        if let Some(poll) = poll.as_ref().ok().filter(|poll| poll.role == ReadFrom::Primary) {
+        if let Ok(poll) = &poll
+            && poll.role == ReadFrom::Primary
+        {
             state.record_primary(poll);
         }
         if let Some(slot) = state.polls.get_mut(server) {
@@ -154,20 +174,27 @@ impl ReplicaPoller {
         if !self.pool.servers.single_server {
             state.record_standbys();
         }
-        let read = self.pool.server();
-        let best = state.answering().min_by_key(|(server, poll)| {
-            // If every server lags, choose the one with the most commits.
-            let behind =
-                (state.lag_of(&poll.counters) > TOLERANCE).then(|| std::cmp::Reverse(poll.counters.position()));
-            (behind, poll.role != self.preference, *server != read)
-        });
-        if let Some((server, counters)) = best.map(|(server, poll)| (server, poll.counters.clone())) {
+
+        if let Some((best_server, counters)) = self.choose_server(&state) {
             state.current = counters;
-            self.pool.switch_to(server);
+            self.pool.switch_to(best_server);
         }
         drop(state);
+
         self.polled.notify_all();
         self.tell_listeners();
+    }
+
+    /// Prefers a server that is up to date, then one with the preferred role, then the one in use.
+    fn choose_server(&self, state: &ReplicationState) -> Option<(usize, CommitCounters)> {
+        let current_server = self.pool.server();
+        let (server, poll) = state.answering().min_by_key(|(server, poll)| {
+            // If every server lags, choose the one with the most commits.
+            let is_lagging = state.lag_of(&poll.counters) > TOLERANCE;
+            let lag_rank = if is_lagging { Some(std::cmp::Reverse(poll.counters.position())) } else { None };
+            (lag_rank, poll.role != self.preference, *server != current_server)
+        })?;
+        Some((server, poll.counters.clone()))
     }
 
     fn tell_listeners(&self) {
@@ -206,9 +233,13 @@ impl ReplicationState {
         let is_complete = polls.len() + 1 >= self.polls.len()
             && self.polls.len() > 1
             && polls.iter().all(|poll| poll.role == ReadFrom::Standby && poll.has_replayed);
-        let newest =
-            polls.iter().map(|poll| poll.counters.position()).max().zip(polls.iter().map(|poll| poll.started).min());
-        if let Some((position, at)) = newest.filter(|_| is_complete) {
+        if !is_complete {
+            return;
+        }
+
+        let newest_position = polls.iter().map(|poll| poll.counters.position()).max();
+        let earliest_start = polls.iter().map(|poll| poll.started).min();
+        if let (Some(position), Some(at)) = (newest_position, earliest_start) {
             self.record_newest(position, at);
         }
     }
@@ -231,21 +262,22 @@ impl ReplicationState {
 
 /// Polls one server for as long as the follower exists.
 fn watch(follower: &Weak<ReplicaPoller>, servers: &PgServers, server: usize) {
-    let mut kept = None;
+    let mut open_connection = None;
     let mut was_primary = false;
     loop {
-        let connection = kept.take().map_or_else(|| servers.connect(server, ConnectionPurpose::Read), Ok);
+        let connection = open_connection.take().map_or_else(|| servers.connect(server, ConnectionPurpose::Read), Ok);
         let started = Instant::now();
         let polled = connection.and_then(|connection| {
             let polled = poll(&connection, started, was_primary)?;
             was_primary = polled.role == ReadFrom::Primary;
-            kept = Some(connection);
+            open_connection = Some(connection);
             Ok(polled)
         });
+
         let Some(follower) = follower.upgrade() else { return };
         follower.record(server, polled);
-        let period = if kept.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
-        let is_idle = |state: &mut ReplicationState| kept.is_none() || state.wanted <= started;
+        let period = if open_connection.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
+        let is_idle = |state: &mut ReplicationState| open_connection.is_none() || state.wanted <= started;
         drop(follower.wanted.wait_timeout_while(lock(&follower.state), period, is_idle));
     }
 }
@@ -261,6 +293,7 @@ fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<
             let row = session.query_one(&sql, &[&COUNTERS])?;
             Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, has_replayed))
         })?;
+
     let epoch = epoch.unsigned_abs();
     let counters = row.and_then(|row| codec::decode::<CommitCounters>(&row, COUNTERS_BYTES_MAX).ok());
     // Ignore counters from an earlier epoch: the previous writer's row remains until the new writer's first commit.

@@ -52,27 +52,34 @@ const TABLES: &str = "
 
 /// Creates what is missing, in one transaction. Returns the layout that the tables have.
 pub(super) fn create(session: &mut PgSession, schema: &str) -> Result<i32, PgSessionError> {
+    // A missing schema yields no row, and an empty one a single NULL.
     let sql =
         "SELECT relname::text FROM pg_namespace n LEFT JOIN pg_class ON relnamespace = n.oid WHERE nspname::text = $1";
     let rows = session.query(sql, &[&schema])?;
     let present: Vec<Option<String>> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
-    let lacks = |table: &str| !present.iter().flatten().any(|name| name == table);
+    let is_missing = |table: &str| !present.iter().flatten().any(|name| name == table);
+
     let mut script = if present.is_empty() { format!("CREATE SCHEMA \"{schema}\";") } else { String::new() };
-    if lacks("writer") {
+    if is_missing("writer") {
         script += &format!("{TABLES} INSERT INTO writer VALUES ({LAYOUT}, 0);");
-    } else if let found = session.query_one("SELECT layout FROM writer", &[])?.try_get(0)?
-        && found > LAYOUT
-    {
-        return Ok(found);
+    } else {
+        // Leave the tables of a newer release unchanged.
+        let found = session.query_one("SELECT layout FROM writer", &[])?.try_get(0)?;
+        if found > LAYOUT {
+            return Ok(found);
+        }
     }
+
+    // Each column family is one partition of the table `rows`.
     let families = Cf::ALL.iter().map(|cf| cf.name()).chain([FILES, FENCES, STATE]).chain(KEY_SLOTS);
-    for family in families.filter(|family| lacks(&format!("rows_{family}"))) {
+    for family in families.filter(|family| is_missing(&format!("rows_{family}"))) {
         // Statistics would keep samples of erased rows.
         script += &format!(
             "CREATE TABLE rows_{family} PARTITION OF rows (PRIMARY KEY (key)) FOR VALUES IN ('{family}');
              ALTER TABLE rows_{family} ALTER key SET STATISTICS 0, ALTER value SET STATISTICS 0;"
         );
     }
+
     session.client.batch_execute(&script)?;
     Ok(LAYOUT)
 }

@@ -29,8 +29,12 @@ impl Lease {
     ) -> Result<Option<Self>, PostgresError> {
         let loss = Arc::new(LeaseLoss::default());
         let Some(main) = acquire_writer(main, &loss)? else { return Ok(None) };
-        let keys = keys.map_or_else(|| Ok(Some(Arc::clone(&main))), |keys| acquire_writer(keys, &loss))?;
+        let keys = match keys {
+            Some(keys) => acquire_writer(keys, &loss)?,
+            None => Some(Arc::clone(&main)),
+        };
         let Some(keys) = keys else { return Ok(None) };
+
         let databases =
             Databases { main: PgTables::Writer(Arc::clone(&main)), keys: PgTables::Writer(Arc::clone(&keys)) };
         Ok(Some(Self { databases, epoch: main.epoch(), writers: vec![main, keys], loss }))

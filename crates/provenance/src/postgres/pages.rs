@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::Row;
-use super::connection::{Connection, PgSession, READ_TIMEOUT};
+use super::connection::{Connection, PgSession, PgSessionError, READ_TIMEOUT};
 use super::tables::PgTables;
 use crate::error::PostgresError;
 use crate::schema::range_end;
@@ -34,7 +34,9 @@ pub(crate) struct PagedRows<'a> {
 impl<'a> PagedRows<'a> {
     /// Rows with a prefix, from `from` on.
     pub(crate) fn forward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
-        if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
+        if from.is_none()
+            && let Some(rows) = tables.prefetched(family, prefix)
+        {
             return Self::complete(tables, rows.into());
         }
         Self::new(tables, rows_query(family, "ASC"), (from.unwrap_or(prefix).to_vec(), range_end(prefix)))
@@ -42,7 +44,9 @@ impl<'a> PagedRows<'a> {
 
     /// Rows with a prefix, from `from` down.
     pub(crate) fn backward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
-        if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
+        if from.is_none()
+            && let Some(rows) = tables.prefetched(family, prefix)
+        {
             return Self::complete(tables, rows.into_iter().rev().collect());
         }
         let end = from.map_or_else(|| range_end(prefix), |from| after(from).min(range_end(prefix)));
@@ -67,29 +71,28 @@ impl<'a> PagedRows<'a> {
 
     /// Fetches the next page if the last one is used up. An error ends the scan.
     fn fill(&mut self) -> Result<(), PostgresError> {
-        let Some((from, end)) = self.range.take_if(|_| self.rows.is_empty()) else { return Ok(()) };
+        if !self.rows.is_empty() {
+            return Ok(());
+        }
+        let Some((from, end)) = self.range.take() else { return Ok(()) };
+
+        // The query runs on the connection's thread, so it needs its own copies.
         let sql = self.sql.clone();
         let range = (from.clone(), end.clone());
         let limit = self.limit;
-        let page = move |session: &mut PgSession| {
-            let limits = [limit, limit * BYTES_PER_ROW].map(|limit| i64::try_from(limit).unwrap_or(i64::MAX));
-            let found = session.query(&sql, &[&range.0, &range.1, &limits[0], &limits[1]])?;
-            let mut rows = Vec::new();
-            for row in &found {
-                let Some(value) = row.try_get(1)? else { return Ok((rows, true)) };
-                rows.push((row.try_get(0)?, value));
-            }
-            Ok((rows, found.len() == limit))
+        let query = move |session: &mut PgSession| query_page(session, &sql, &range.0, &range.1, limit);
+        let page = match self.transaction {
+            Some(connection) => connection.run(READ_TIMEOUT, query)?,
+            None => self.tables.read(query)?,
         };
-        let (rows, has_more) = match self.transaction {
-            Some(connection) => connection.run(READ_TIMEOUT, page)?,
-            None => self.tables.read(page)?,
-        };
-        self.rows = rows.into();
-        self.range = self.rows.back().filter(|_| has_more).map(|(last, _)| match self.is_backward {
-            true => (from, last.clone()),
-            false => (after(last), end),
-        });
+
+        // The next page continues beyond the last row, and is larger.
+        self.rows = page.rows.into();
+        if page.has_more
+            && let Some((last_key, _)) = self.rows.back()
+        {
+            self.range = Some(if self.is_backward { (from, last_key.clone()) } else { (after(last_key), end) });
+        }
         self.limit = (limit * GROWTH).min(PAGE_ROWS_MAX);
         Ok(())
     }
@@ -101,6 +104,33 @@ impl Iterator for PagedRows<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         self.fill().map(|()| self.rows.pop_front()).transpose()
     }
+}
+
+struct RowPage {
+    rows: Vec<Row>,
+    /// Whether the range may go on after these rows.
+    has_more: bool,
+}
+
+/// Runs the SQL of [`rows_query`] for up to `limit` rows.
+fn query_page(
+    session: &mut PgSession,
+    sql: &str,
+    from: &[u8],
+    end: &[u8],
+    limit: usize,
+) -> Result<RowPage, PgSessionError> {
+    let row_limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    let byte_limit = i64::try_from(limit * BYTES_PER_ROW).unwrap_or(i64::MAX);
+    let found = session.query(sql, &[&from, &end, &row_limit, &byte_limit])?;
+
+    let mut rows = Vec::new();
+    for row in &found {
+        // A NULL value shows that the byte limit was reached.
+        let Some(value) = row.try_get(1)? else { return Ok(RowPage { rows, has_more: true }) };
+        rows.push((row.try_get(0)?, value));
+    }
+    Ok(RowPage { rows, has_more: found.len() == limit })
 }
 
 /// Builds the SQL for one page. Values beyond the page's byte budget are returned as `NULL` without being read.

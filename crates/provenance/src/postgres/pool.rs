@@ -1,7 +1,7 @@
 //! Connections for reading. Each is taken for one statement only, so that nested reads cannot exhaust them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT};
 use super::lock;
@@ -48,41 +48,56 @@ impl Pool {
         }
     }
 
+    /// Runs a job on a pooled connection to the current server. Waits if all connections to that server are in use.
     pub(super) fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut PgSession) -> Result<T, PgSessionError> + Send + 'static,
     ) -> Result<T, PgSessionError> {
-        let is_full = |state: &mut PoolState| {
-            let server = self.server();
-            state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
-        };
-        let woken = self.returned.wait_timeout_while(lock(&self.state), READ_TIMEOUT, is_full);
-        let (mut state, waited) = woken.unwrap_or_else(PoisonError::into_inner);
-        if waited.timed_out() {
-            return Err(PgSessionError::new("all connections are busy"));
-        }
+        // Claim a place in the pool, and release the lock before talking to the server.
+        let mut state = self.wait_for_free_place()?;
         let server = self.server();
         state.busy.push(server);
         let idle = state.idle.pop().filter(|connection| connection.server == server);
         drop(state);
-        let connection = idle.map_or_else(|| self.connect(server, ConnectionPurpose::Read), Ok);
+
+        let connection = match idle {
+            Some(connection) => Ok(connection),
+            None => self.connect(server, ConnectionPurpose::Read),
+        };
         let outcome = connection.and_then(|connection| Ok((connection.run(READ_TIMEOUT, job)?, connection)));
+
+        // Give the place back, whatever the outcome.
         let mut state = lock(&self.state);
-        if let Some(at) = state.busy.iter().position(|busy| *busy == server) {
-            state.busy.swap_remove(at);
+        if let Some(position) = state.busy.iter().position(|busy| *busy == server) {
+            state.busy.swap_remove(position);
         }
         self.returned.notify_one();
+
         match outcome {
             Ok((value, connection)) => {
                 state.idle.push(connection);
                 Ok(value)
             }
-            Err(fault) => {
+            Err(error) => {
                 // The other connections to this server are probably broken too.
                 state.idle.retain(|connection| connection.server != server);
-                Err(fault)
+                Err(error)
             }
         }
+    }
+
+    /// Locks the pool once the current server has fewer than the maximum of busy connections.
+    fn wait_for_free_place(&self) -> Result<MutexGuard<'_, PoolState>, PgSessionError> {
+        let is_full = |state: &mut PoolState| {
+            let server = self.server();
+            state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
+        };
+        let woken = self.returned.wait_timeout_while(lock(&self.state), READ_TIMEOUT, is_full);
+        let (state, wait_result) = woken.unwrap_or_else(PoisonError::into_inner);
+        if wait_result.timed_out() {
+            return Err(PgSessionError::new("all connections are busy"));
+        }
+        Ok(state)
     }
 
     /// A connection outside the pool.

@@ -74,6 +74,9 @@ impl PrefetchedRows {
     pub(super) fn query(&self, session: &mut PgSession) -> Result<(), PgSessionError> {
         let starts: Vec<Vec<u8>> = lock(&self.rows).keys().cloned().collect();
         let ends: Vec<Vec<u8>> = starts.iter().map(|prefix| range_end(prefix)).collect();
+
+        // Ask for one row too many, and for NULL in place of a long value, to learn which prefixes exceed the
+        // limits.
         let sql = format!(
             "SELECT prefix, key, CASE WHEN octet_length(value) <= {VALUE_BYTES_MAX} THEN value END
              FROM unnest($1::bytea[], $2::bytea[]) AS wanted (prefix, bound),
@@ -81,17 +84,25 @@ impl PrefetchedRows {
             self.family,
             ROWS_MAX + 1
         );
-        let answer = session.query(&sql, &[&starts, &ends])?;
-        let mut complete: BTreeMap<Vec<u8>, Vec<Row>> = starts.into_iter().map(|it| (it, Vec::new())).collect();
-        for row in answer {
+        let response = session.query(&sql, &[&starts, &ends])?;
+
+        // A prefix is cached only with all of its rows. The others are read on demand.
+        let mut complete: BTreeMap<Vec<u8>, Vec<Row>> = starts.into_iter().map(|prefix| (prefix, Vec::new())).collect();
+        for row in response {
             let prefix: &[u8] = row.try_get(0)?;
             match (complete.get_mut(prefix), row.try_get(2)?) {
                 (Some(rows), Some(value)) if rows.len() < ROWS_MAX => rows.push((row.try_get(1)?, value)),
                 _ => drop(complete.remove(prefix)),
             }
         }
-        complete.values_mut().for_each(|rows| rows.sort_unstable());
-        lock(&self.rows).iter_mut().for_each(|(prefix, rows)| *rows = complete.remove(prefix));
+        for rows in complete.values_mut() {
+            rows.sort_unstable();
+        }
+
+        // A commit during the query has removed the prefixes that it touched, so those get no stale rows.
+        for (prefix, rows) in lock(&self.rows).iter_mut() {
+            *rows = complete.remove(prefix);
+        }
         Ok(())
     }
 }

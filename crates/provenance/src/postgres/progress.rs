@@ -60,6 +60,7 @@ impl CommitCounters {
         self.objects += u64::from(writes.family(Cf::Change.name()).is_some());
         self.files += u64::from(writes.family(FILES).is_some());
         self.drafts += u64::from(writes.family(Cf::Contribution.name()).is_some());
+
         let Some(sightings) = writes.family(Cf::Sighting.name()) else { return };
         let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| sighted_event(key)).collect();
         events.dedup();
@@ -76,6 +77,7 @@ impl CommitCounters {
         if self.epoch != earlier.epoch || self.commits < earlier.commits {
             return ReplicaChanges { objects: true, files: true, drafts: true, sighted: None };
         }
+
         let count = self.sightings.checked_sub(earlier.sightings).and_then(|count| usize::try_from(count).ok());
         let sighted = count.and_then(|count| self.sighted.get(self.sighted.len().checked_sub(count)?..));
         ReplicaChanges {

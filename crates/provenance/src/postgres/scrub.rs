@@ -58,10 +58,14 @@ pub(super) fn rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<()
     outcome
 }
 
+/// Rewrites the requested tables, and deletes the requests that are fulfilled. Fails if a table still has erased
+/// rows.
 fn try_rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     if requests.is_empty() {
         return Ok(());
     }
+
+    // The names go into SQL text, so only those of known tables are used.
     let mut by_family: BTreeMap<&'static str, Vec<Vec<u8>>> = BTreeMap::new();
     for (key, family) in requests {
         let mut known = Cf::ALL.iter().map(|cf| cf.name()).chain(KEY_SLOTS).chain([FILES]);
@@ -69,27 +73,47 @@ fn try_rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), Postg
             by_family.entry(family).or_default().push(key.clone());
         }
     }
-    let kept = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?.run(TIMEOUT, move |session| {
-        // Waiting for a lock, behind a dump for example, would block everybody else.
-        session.client.batch_execute("SET lock_timeout = '2s'")?;
-        let mut kept = BTreeSet::new();
-        for (family, keys) in &by_family {
-            if !rewrite_table(session, family, keys)? {
-                kept.insert(*family);
-            }
+
+    let connection = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?;
+    let unfinished = connection.run(TIMEOUT, move |session| rewrite_tables(session, &by_family))?;
+    drop(connection);
+
+    // The requests for unfinished tables stay, for the next attempt.
+    let mut deletions = PostgresBatch::default();
+    for (key, family) in requests {
+        if !unfinished.iter().any(|name| name.as_bytes() == family) {
+            deletions.set(STATE, key, None);
         }
-        // Erased keys are also in the write-ahead log, so try to recycle it. Without privileges, they stay until normal recycling.
-        if by_family.keys().any(|family| KEY_SLOTS.contains(family) && !kept.contains(family)) {
-            ["SELECT pg_switch_wal()", "CHECKPOINT"].iter().for_each(|sql| drop(session.client.batch_execute(sql)));
-        }
-        Ok(kept)
-    })?;
-    let mut done = PostgresBatch::default();
-    for (key, _) in requests.iter().filter(|(_, family)| !kept.iter().any(|kept| kept.as_bytes() == family)) {
-        done.set(STATE, key, None);
     }
-    writer.commit(done, Durability::Deferred)?;
-    kept.first().map_or(Ok(()), |family| Err(PostgresError::ErasedRowsKept { table: format!("rows_{family}") }))
+    writer.commit(deletions, Durability::Deferred)?;
+
+    match unfinished.first() {
+        Some(family) => Err(PostgresError::ErasedRowsKept { table: format!("rows_{family}") }),
+        None => Ok(()),
+    }
+}
+
+/// Rewrites the table of each family, given with the keys of its requests. Returns those that need another attempt.
+fn rewrite_tables(
+    session: &mut PgSession,
+    by_family: &BTreeMap<&'static str, Vec<Vec<u8>>>,
+) -> Result<BTreeSet<&'static str>, PgSessionError> {
+    // Waiting for a lock, behind a dump for example, would block everybody else.
+    session.client.batch_execute("SET lock_timeout = '2s'")?;
+    let mut unfinished = BTreeSet::new();
+    for (family, keys) in by_family {
+        if !rewrite_table(session, family, keys)? {
+            unfinished.insert(*family);
+        }
+    }
+
+    // Erased keys are also in the write-ahead log, so try to recycle it. Without privileges, they stay until normal recycling.
+    if by_family.keys().any(|family| KEY_SLOTS.contains(family) && !unfinished.contains(family)) {
+        for sql in ["SELECT pg_switch_wal()", "CHECKPOINT"] {
+            drop(session.client.batch_execute(sql));
+        }
+    }
+    Ok(unfinished)
 }
 
 /// Rewrites a table to remove erased rows from its files. Returns whether `requests` need no further attempt.

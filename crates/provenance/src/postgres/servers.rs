@@ -87,12 +87,15 @@ impl PgServers {
         format!("cresset {purpose} {}", self.schema)
     }
 
+    /// Opens a connection to one server, with TLS if a CA is configured and the address is not a socket.
     pub(super) fn connect(&self, server: usize, purpose: ConnectionPurpose) -> Result<Connection, PgSessionError> {
         let Server { address, threads, .. } =
             self.servers.get(server).ok_or_else(|| PgSessionError::new("unknown server"))?;
+        // Each connection's thread holds a clone of `threads`, and stays blocked while the server hangs.
         if Arc::strong_count(threads) > THREADS_MAX {
             return Err(PgSessionError::new("too many connections to this server are hanging"));
         }
+
         let mut config = Config::new();
         config
             .host(&address.host)
@@ -106,6 +109,7 @@ impl PgServers {
             .tcp_user_timeout(SILENCE_MAX)
             .keepalives_idle(SILENCE_MAX / 4)
             .keepalives_interval(SILENCE_MAX / 4);
+
         // Read each time, so that a new password needs no restart.
         if let Some(file) = &self.password_file {
             config.password(password(file).map_err(|error| PgSessionError::new(error.to_string()))?.as_bytes());
@@ -123,6 +127,7 @@ impl PgServers {
             std::thread::Builder::new().name("postgres-find".into()).spawn(ask).map_err(PgSessionError::from)?;
         }
         drop(report);
+
         let mut faults = Vec::new();
         for (server, outcome) in reports {
             match outcome {

@@ -68,33 +68,41 @@ impl DatabaseSettings {
                 return Err(invalid(setting, "it is empty"));
             }
         }
+
         // The name goes into SQL text.
         let is_plain = self.schema.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
         if !is_plain || !self.schema.starts_with(char::is_alphabetic) || self.schema.len() > SCHEMA_BYTES_MAX {
             let reason = format!("use a letter and then a-z, 0-9 or _, up to {SCHEMA_BYTES_MAX} in all");
             return Err(invalid("schema", reason));
         }
-        let address = |text: &String| match Address::parse(text) {
-            None => Err(invalid("hosts", format!("`{text}` is not a host, host:port or socket directory"))),
-            Some(address) if self.ca_file.is_none() && !address.is_local() => {
-                Err(invalid("ca_file", format!("`{text}` is not on loopback, so TLS and its CA are required")))
+
+        let mut addresses = Vec::new();
+        for text in &self.hosts {
+            let Some(address) = Address::parse(text) else {
+                return Err(invalid("hosts", format!("`{text}` is not a host, host:port or socket directory")));
+            };
+            if self.ca_file.is_none() && !address.is_local() {
+                return Err(invalid("ca_file", format!("`{text}` is not on loopback, so TLS and its CA are required")));
             }
-            Some(address) => Ok(address),
-        };
-        self.hosts.iter().map(address).collect()
+            addresses.push(address);
+        }
+        Ok(addresses)
     }
 }
 
 impl Address {
     fn parse(text: &str) -> Option<Self> {
-        let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-            Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
-            None => (text, DEFAULT_PORT),
+        let (host, port) = match text.rsplit_once(':') {
+            // The colons of a bracketed IPv6 address do not introduce a port.
+            Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok().filter(|port| *port != 0)?),
+            _ => (text, DEFAULT_PORT),
         };
+
         let is_name = !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
         let host = match host.strip_prefix('[') {
             Some(rest) => rest.strip_suffix(']').filter(|address| address.parse::<Ipv6Addr>().is_ok())?,
-            None => Some(host).filter(|host| is_name || host.starts_with('/'))?,
+            None if is_name || host.starts_with('/') => host,
+            None => return None,
         };
         Some(Self { host: host.to_owned(), port })
     }

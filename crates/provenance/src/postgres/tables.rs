@@ -79,13 +79,18 @@ impl PgTables {
             let rows = session.query(&sql, &[&starts, &ends])?;
             rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
         })?;
+
+        // The rows are sorted by `place`, the number of their range, which counts from 1.
         let mut rows = rows.into_iter().peekable();
-        let rows_of = |place: i64| {
-            std::iter::from_fn(|| rows.next_if(|row| row.0 == place))
-                .map(|(_, key, value)| (key.into(), value.into()))
-                .collect()
-        };
-        Ok((1..).take(ranges.len()).map(rows_of).collect())
+        let mut rows_by_range = Vec::with_capacity(ranges.len());
+        for range_number in (1..).take(ranges.len()) {
+            let mut range_rows = Vec::new();
+            while let Some((_, key, value)) = rows.next_if(|(place, ..)| *place == range_number) {
+                range_rows.push((key.into(), value.into()));
+            }
+            rows_by_range.push(range_rows);
+        }
+        Ok(rows_by_range)
     }
 
     /// Reads all rows with these prefixes, and serves them from memory for as long as the set is held. Only a writer learns of every
@@ -108,7 +113,11 @@ impl PgTables {
     /// The rows with a prefix, if they are in memory and the lease is held.
     pub(super) fn prefetched(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
         let Self::Writer(writer) = self else { return None };
-        writer.prefetched.rows(family, prefix).filter(|_| writer.ensure_held().is_ok())
+        let rows = writer.prefetched.rows(family, prefix)?;
+        if writer.ensure_held().is_err() {
+            return None;
+        }
+        Some(rows)
     }
 
     pub(crate) fn contains(&self, family: &str, key: &[u8]) -> Result<bool, PostgresError> {
@@ -191,6 +200,7 @@ impl PgTables {
                 Ok(value) => return self.ensure_held().map(|()| value),
                 Err(fault) => fault,
             };
+
             if !fault.is_transient() || first_failure.get_or_insert_with(Instant::now).elapsed() >= CONNECT_TIMEOUT {
                 let detail = format!("{}: {}", self.pool().host(), fault.detail);
                 return Err(PgSessionError { detail, ..fault }.into());

@@ -65,6 +65,8 @@ impl LeaseLoss {
 }
 
 impl PgWriter {
+    /// Becomes the writer of a database, and starts the thread that keeps its lock alive. Returns `None` if another
+    /// process holds the lock.
     pub(super) fn try_acquire(
         servers: &Arc<PgServers>,
         loss: &Arc<LeaseLoss>,
@@ -74,20 +76,30 @@ impl PgWriter {
         let synchronous_commit = if status.synchronous_commit == "remote_apply" { "remote_apply" } else { "on" };
         let Some(epoch) = take_over(servers, &session, synchronous_commit)? else { return Ok(None) };
         let renewed = Arc::new(Mutex::new(Instant::now()));
+
+        // `session` only holds the lock. Reads and commits use other connections to the same server.
         let pool = Pool::new(servers, session.server, Some(epoch));
         let connection = pool.connect(session.server, ConnectionPurpose::Write)?;
         let commits = Mutex::new((connection, CommitCounters::new(epoch.unsigned_abs())));
-        let (loss, shared) = (Arc::clone(loss), (Arc::clone(loss), Arc::clone(&renewed)));
+
+        let thread_loss = Arc::clone(loss);
+        let thread_renewed = Arc::clone(&renewed);
         let renewal = std::thread::Builder::new()
             .name("postgres-lease".into())
-            .spawn(move || renew(&session, epoch, &shared.0, &shared.1))
+            .spawn(move || renew(&session, epoch, &thread_loss, &thread_renewed))
             .map_err(PgSessionError::from)?;
-        let renewal = Mutex::new(Some(renewal));
-        let prefetched = PrefetchRegistry::default();
-        let scrub_failure = Mutex::default();
-        let writer =
-            Self { pool, prefetched, epoch, synchronous_commit, commits, renewed, renewal, loss, scrub_failure };
-        Ok(Some(Arc::new(writer)))
+
+        Ok(Some(Arc::new(Self {
+            pool,
+            prefetched: PrefetchRegistry::default(),
+            epoch,
+            synchronous_commit,
+            commits,
+            renewed,
+            renewal: Mutex::new(Some(renewal)),
+            loss: Arc::clone(loss),
+            scrub_failure: Mutex::default(),
+        })))
     }
 
     pub(super) const fn epoch(&self) -> u64 {
@@ -103,7 +115,10 @@ impl PgWriter {
     }
 
     pub(super) fn ensure_held(&self) -> Result<(), PostgresError> {
-        self.lost().map_or(Ok(()), |reason| Err(PostgresError::Lost { reason }))
+        match self.lost() {
+            Some(reason) => Err(PostgresError::Lost { reason }),
+            None => Ok(()),
+        }
     }
 
     /// Waits for the commit in progress. If this succeeds, nothing that was read before came from a commit with an unknown outcome.
@@ -112,30 +127,38 @@ impl PgWriter {
         self.ensure_held()
     }
 
+    /// Writes a batch in one transaction. If its outcome is unknown, the lease is lost.
     pub(super) fn commit(&self, mut writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
         let mut commits = lock(&self.commits);
         self.ensure_held()?;
+
+        // Readers poll these counters to learn what has changed.
         let (connection, counters) = &mut *commits;
         counters.count(&writes);
         writes.set(STATE, COUNTERS, Some(&codec::encode(&*counters)));
+
         let is_replicated = durability == Durability::Replicated;
         let epoch = self.epoch;
-        let level = if is_replicated { self.synchronous_commit } else { "off" };
+        let synchronous_commit = if is_replicated { self.synchronous_commit } else { "off" };
         let single_server = self.pool.servers.single_server;
         let timeout = WRITE_TIMEOUT + Duration::from_secs((writes.bytes() / BYTES_PER_SECOND_MIN) as u64);
+
         // The lease must be lost before rows that this commit may have changed can be prefetched again.
         self.prefetched.around_commit(writes, |writes| {
             let outcome = connection.run(timeout, move |session| {
-                writes.apply(session, epoch, level)?;
+                writes.apply(session, epoch, synchronous_commit)?;
                 if is_replicated { ensure_still_safe(session, single_server) } else { Ok(()) }
             });
-            outcome.map_err(|fault| match fault.is_rolled_back && fault.is_in(&HARMLESS) {
-                true => PostgresError::Statement { detail: fault.detail },
-                false => PostgresError::Lost {
-                    reason: self.loss.record(format!("a commit was not confirmed: {}", fault.detail)),
-                },
-            })
+            outcome.map_err(|error| self.handle_commit_error(error))
         })
+    }
+
+    /// Gives up the lease, unless the server has rolled the transaction back for a harmless reason.
+    fn handle_commit_error(&self, error: PgSessionError) -> PostgresError {
+        if error.is_rolled_back && error.is_in(&HARMLESS) {
+            return PostgresError::Statement { detail: error.detail };
+        }
+        PostgresError::Lost { reason: self.loss.record(format!("a commit was not confirmed: {}", error.detail)) }
     }
 
     pub(super) fn release(&self) {
@@ -153,22 +176,27 @@ impl Drop for PgWriter {
 }
 
 /// Takes the lock and returns the new epoch. Once that is replicated, so is everything that earlier writers left.
-fn take_over(servers: &PgServers, lock: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
-    let key = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
-    let key = i64::from_be_bytes(key.as_ref().first_chunk().copied().unwrap_or_default());
+fn take_over(servers: &PgServers, connection: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
+    // Every process of this hub derives the same number for the advisory lock.
+    let name_digest = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
+    let lock_key = i64::from_be_bytes(name_digest.as_ref().first_chunk().copied().unwrap_or_default());
     let schema = servers.schema.clone();
-    let former = servers.application_name(ConnectionPurpose::Write);
-    let layout = lock.run(WRITE_TIMEOUT, move |session| {
+    let writer_application = servers.application_name(ConnectionPurpose::Write);
+
+    let layout = connection.run(WRITE_TIMEOUT, move |session| {
+        // If this process stalls, the server ends the idle session, which frees the lock.
         let silence = SILENCE_MAX.as_millis();
         let settings = format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}");
         session.client.batch_execute(&settings)?;
-        if !session.query_one("SELECT pg_try_advisory_lock($1)", &[&key])?.try_get::<_, bool>(0)? {
+        let has_lock: bool = session.query_one("SELECT pg_try_advisory_lock($1)", &[&lock_key])?.try_get(0)?;
+        if !has_lock {
             return Ok(None);
         }
+
         // A former writer that stopped in mid-transaction would block the new epoch.
         let sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
             WHERE application_name = $1 AND datname = current_database() AND usename = current_user";
-        session.query(sql, &[&former])?;
+        session.query(sql, &[&writer_application])?;
         layout::create(session, &schema).map(Some)
     })?;
     match layout {
@@ -176,8 +204,10 @@ fn take_over(servers: &PgServers, lock: &Connection, level: &'static str) -> Res
         Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
         Some(_) => {}
     }
+
+    // Every commit checks the epoch, so raising it shuts out all former writers.
     let single_server = servers.single_server;
-    Ok(lock.run(WRITE_TIMEOUT, move |session| {
+    Ok(connection.run(WRITE_TIMEOUT, move |session| {
         let epoch = session.commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
         ensure_still_safe(session, single_server).map(|()| Some(epoch))
     })?)
@@ -195,12 +225,12 @@ fn ensure_still_safe(session: &mut PgSession, single_server: bool) -> Result<(),
 /// Keeps the lock's session busy until the lease ends.
 fn renew(session: &Connection, epoch: i64, loss: &LeaseLoss, renewed: &Mutex<Instant>) {
     while loss.wait(RENEWAL_PERIOD).is_none() {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let current = session.run(READ_TIMEOUT, |session| {
             Ok(session.query_one("SELECT epoch FROM writer", &[])?.try_get::<_, i64>(0)?)
         });
         match current {
-            Ok(current) if current == epoch => *lock(renewed) = asked,
+            Ok(current) if current == epoch => *lock(renewed) = sent_at,
             Ok(_) => drop(loss.record("another writer has raised the epoch".to_owned())),
             Err(fault) => return drop(loss.record(format!("the lock's connection failed: {}", fault.detail))),
         }

@@ -83,6 +83,7 @@ impl PostgresBatch {
                 all.add(step, name, rows.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect());
             }
         }
+
         let BatchSteps { steps, families, ends, keys, values } = all;
         let sql = "SELECT apply($1, $2, $3, $4, $5, $6, $7)";
         session.commit(sql, &[&epoch, &synchronous_commit, &steps, &families, &ends, &keys, &values]).map(drop)

@@ -45,7 +45,9 @@ impl Queues {
         let mut count = 0;
         for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {
             let (key, is_for_inbox) = row?;
-            if let Some(leaf) = key.strip_prefix(PREFIX).filter(|_| *is_for_inbox == [1]) {
+            if *is_for_inbox == [1]
+                && let Some(leaf) = key.strip_prefix(PREFIX)
+            {
                 inbox::put_back(&mut batch, leaf);
             }
             batch.delete(Cf::Cursor, &key);

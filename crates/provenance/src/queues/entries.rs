@@ -70,6 +70,7 @@ impl Queues {
             encrypted.push((entry, document));
         }
         let keys = self.keys.data_keys()?.keep(&keys)?;
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut numbers = Vec::new();
@@ -141,7 +142,8 @@ impl Queues {
     /// As [`Queues::document`].
     pub fn read_document(&self, queue: Queue, number: QueueNumber) -> Result<Option<PayloadReader>> {
         let document = self.stored_document(&queue.document_key(number))?;
-        let reader = document.map(|(key, held)| self.objects.open_held(key, &queue.context(), held)).transpose();
+        let reader =
+            document.map(|(key, ciphertext)| self.objects.open_held(key, &queue.context(), ciphertext)).transpose();
         self.keys.note_read(EncryptedItem::Document(queue, number), &reader);
         reader
     }
@@ -179,19 +181,19 @@ impl Queues {
 
     /// A document's data key, if it decrypts the document. After a restore the id may belong to other data, whose key must survive.
     fn document_data_key(&self, queue: Queue, number: QueueNumber) -> Result<Option<DataKeyId>> {
-        let Some((key, held)) = self.stored_document(&queue.document_key(number))? else { return Ok(None) };
-        Ok(self.objects.is_own_key(key, &queue.context(), held)?.then_some(key))
+        let Some((key, ciphertext)) = self.stored_document(&queue.document_key(number))? else { return Ok(None) };
+        Ok(self.objects.is_own_key(key, &queue.context(), ciphertext)?.then_some(key))
     }
 
-    fn stored_document(&self, at: &Key) -> Result<Option<(DataKeyId, StoredBytes)>> {
-        let Some(mut row) = self.db.get(Cf::Document, at)? else { return Ok(None) };
+    fn stored_document(&self, row_key: &Key) -> Result<Option<(DataKeyId, StoredBytes)>> {
+        let Some(mut row) = self.db.get(Cf::Document, row_key)? else { return Ok(None) };
         let key = row.first_chunk().copied().map(u64::from_be_bytes);
         let key = DataKeyId(key.ok_or(StoreError::Inconsistent { what: "document" })?);
-        let held = match self.db.named_pieces(Cf::Document, at)? {
+        let ciphertext = match self.db.named_pieces(Cf::Document, row_key)? {
             Some(pieces) => StoredBytes::Pieces(pieces),
             None => StoredBytes::Whole(row.split_off(DATA_KEY_BYTES)),
         };
-        Ok(Some((key, held)))
+        Ok(Some((key, ciphertext)))
     }
 
     /// Applies a reviewer's decision on an object held for review, and queues a receipt (statement) for the publishing hub.
@@ -208,6 +210,7 @@ impl Queues {
         if ruling == HeldObjectDecision::Drop {
             self.objects.destroy_object(object, ObjectStatus::Dropped)?;
         }
+
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         if ruling == HeldObjectDecision::Admit {
@@ -248,13 +251,13 @@ impl Queues {
 const DATA_KEY_BYTES: usize = 8;
 
 /// Writes the data key id, followed by the ciphertext unless that is stored in pieces.
-fn put_document(batch: &mut Batch<'_>, at: &Key, key: DataKeyId, document: &StoredBytes) -> Result<()> {
+fn put_document(batch: &mut Batch<'_>, row_key: &Key, key: DataKeyId, document: &StoredBytes) -> Result<()> {
     let mut row = key.0.to_be_bytes().to_vec();
     match document {
         StoredBytes::Whole(ciphertext) => row.extend_from_slice(ciphertext),
-        StoredBytes::Pieces(_) => batch.hold(Cf::Document, at, document)?,
+        StoredBytes::Pieces(_) => batch.hold(Cf::Document, row_key, document)?,
     }
-    batch.put(Cf::Document, at, row);
+    batch.put(Cf::Document, row_key, row);
     Ok(())
 }
 

@@ -39,13 +39,14 @@ pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)
 
 /// Removes statements. Call at most once per batch, with the commit lock held.
 pub(crate) fn remove(batch: &mut Batch<'_>, numbers: &BTreeSet<u64>) -> Result<()> {
-    let Some((first, last)) = numbers.first().zip(numbers.last()) else { return Ok(()) };
+    let (Some(first), Some(last)) = (numbers.first(), numbers.last()) else { return Ok(()) };
     for row in batch.db().scan(Cf::Statement, &[], Some(Key::number(*first).as_ref())) {
         let (key, value) = row?;
         let mut run = parse(&key, &value)?;
         if run.first().is_some_and(|(number, _)| number > last) {
             break;
         }
+
         let before = run.len();
         run.retain(|(number, _)| !numbers.contains(number));
         if run.len() < before {

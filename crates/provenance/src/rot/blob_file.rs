@@ -18,6 +18,7 @@ const FILE_START: [u8; 8] = [0x37, 0x8f, 0x24, 0, 1, 0, 0, 0];
 pub(super) fn fixes(bytes: &[u8]) -> Vec<Fix> {
     let start = FILE_START.iter().zip(bytes).enumerate().filter(|(_, (right, found))| right != found);
     let mut fixes: Vec<Fix> = start.map(|(offset, (right, _))| Fix { offset, right: *right }).collect();
+
     let mut at = HEADER_BYTES;
     while at + RECORD_HEADER_BYTES <= bytes.len().saturating_sub(FOOTER_BYTES) {
         let Some(lengths) = bytes.get(at..at + RECORD_LENGTHS_BYTES) else { break };
@@ -30,6 +31,7 @@ pub(super) fn fixes(bytes: &[u8]) -> Vec<Fix> {
         fixes.extend(wrong(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
         at = data_at + data.len();
     }
+
     if let Some(footer_at) = bytes.len().checked_sub(FOOTER_BYTES).filter(|footer_at| *footer_at == at) {
         let covered = bytes.get(footer_at..footer_at + FOOTER_COVERED_BYTES);
         fixes.extend(covered.and_then(|data| wrong(bytes, footer_at, data, footer_at + FOOTER_COVERED_BYTES)));

@@ -41,10 +41,12 @@ pub(super) fn correction(data: &[u8], stored: u32) -> Option<Correction> {
     if data.len() > CORRECTABLE_BYTES_MAX {
         return None;
     }
+
     let computed = crc32c(data);
     if (mask(computed) ^ stored).to_le_bytes().iter().filter(|byte| **byte != 0).count() == 1 {
         return Some(Correction::Checksum(mask(computed)));
     }
+
     let mut difference = computed ^ unmask(stored);
     for at in (0..data.len()).rev() {
         let [.., highest] = difference.to_le_bytes();

@@ -38,26 +38,43 @@ enum Record {
     Unreadable,
 }
 
-/// The record at the beginning of the rest of a block.
+/// Checks the log record at the start of `block` against its checksum, and looks for one wrong byte if it differs.
 fn record(block: &[u8]) -> Record {
-    let header = number_at(block, 0).zip(block.get(LENGTH_AT..).and_then(|rest| rest.first_chunk::<2>()));
-    let Some((stored, length)) = header.filter(|(stored, _)| *stored != 0) else { return Record::Unreadable };
-    let covered = |length: u16| block.get(COVERED_AT..HEADER_BYTES + usize::from(length));
-    let fits = |length: u16| covered(length).is_some_and(|data| stored_form(data) == stored);
-    let length = u16::from_le_bytes(*length);
-    if fits(length) {
-        return Record::Whole(HEADER_BYTES + usize::from(length));
+    let Some(checksum) = number_at(block, 0) else { return Record::Unreadable };
+    let Some(&[low, high]) = block.get(LENGTH_AT..COVERED_AT) else { return Record::Unreadable };
+    // Blocks are padded with zeroes.
+    if checksum == 0 {
+        return Record::Unreadable;
     }
-    let other = (0..2).flat_map(|octet| (1..=u8::MAX).map(move |difference| (octet, difference)));
-    for (octet, difference) in other {
-        let right = length ^ (u16::from(difference) << (8 * octet));
-        if fits(right) {
-            let fix = Fix { offset: LENGTH_AT + octet, right: (right >> (8 * octet)) as u8 };
-            return Record::Wrong { fix, len: HEADER_BYTES + usize::from(right) };
+
+    let length = u16::from_le_bytes([low, high]);
+    let len = HEADER_BYTES + usize::from(length);
+    if checksum_matches(block, length, checksum) {
+        return Record::Whole(len);
+    }
+
+    // The checksum does not cover the length, so try every change to one of its two bytes.
+    for octet in 0..2 {
+        for difference in 1..=u8::MAX {
+            let candidate = length ^ (u16::from(difference) << (8 * octet));
+            if checksum_matches(block, candidate, checksum) {
+                let fix = Fix { offset: LENGTH_AT + octet, right: (candidate >> (8 * octet)) as u8 };
+                return Record::Wrong { fix, len: HEADER_BYTES + usize::from(candidate) };
+            }
         }
     }
-    let found = covered(length).and_then(|data| fix_of(correction(data, stored)?, data, COVERED_AT, stored, 0));
-    found.map_or(Record::Unreadable, |fix| Record::Wrong { fix, len: HEADER_BYTES + usize::from(length) })
+
+    // Otherwise the wrong byte is in the data or in the checksum itself.
+    let Some(data) = block.get(COVERED_AT..len) else { return Record::Unreadable };
+    match correction(data, checksum).and_then(|change| fix_of(change, data, COVERED_AT, checksum, 0)) {
+        Some(fix) => Record::Wrong { fix, len },
+        None => Record::Unreadable,
+    }
+}
+
+/// Whether the record at the start of `block` has this checksum, if its data has this length.
+fn checksum_matches(block: &[u8], length: u16, checksum: u32) -> bool {
+    block.get(COVERED_AT..HEADER_BYTES + usize::from(length)).is_some_and(|data| stored_form(data) == checksum)
 }
 
 #[cfg(test)]

@@ -42,7 +42,8 @@ impl BlockPlace {
 /// The wrong byte of a block that was read together with its trailer.
 pub(super) fn fix_of_block(block: &[u8]) -> Option<Fix> {
     let checksum_at = block.len().checked_sub(CHECKSUM_BYTES)?;
-    let (data, stored) = (block.get(..checksum_at)?, number_at(block, checksum_at)?);
+    let data = block.get(..checksum_at)?;
+    let stored = number_at(block, checksum_at)?;
     if stored_form(data) == stored {
         return None;
     }
@@ -58,6 +59,7 @@ pub(super) fn fixes_of_end(bytes: &[u8]) -> Vec<Fix> {
     let Some(footer) = Footer::parse(found, footer_at) else {
         return fix_of_footer(bytes, found, footer_at).into_iter().collect();
     };
+
     let mut handles = vec![footer.metaindex, footer.index];
     handles.extend(footer.metaindex.data(bytes).map(named_blocks).unwrap_or_default());
     let fix = |handle: &Handle| {
@@ -101,8 +103,10 @@ impl Footer {
         let (index, rest) = Handle::parse(rest)?;
         let adjacent = metaindex.end()? == footer_at && index.end()? <= metaindex.offset;
         let blank = rest.iter().all(|byte| *byte == 0);
-        (*checksum_type == CHECKSUM_TYPE_CRC32C && end == FOOTER_END && adjacent && blank)
-            .then_some(Self { metaindex, index })
+        if *checksum_type != CHECKSUM_TYPE_CRC32C || end != FOOTER_END || !adjacent || !blank {
+            return None;
+        }
+        Some(Self { metaindex, index })
     }
 }
 
@@ -137,7 +141,11 @@ fn named_block(entry: &[u8]) -> Option<(Handle, &[u8])> {
     let (shared, rest) = varint(entry)?;
     let (key_len, rest) = varint(rest)?;
     let (value_len, rest) = varint(rest)?;
-    let (_, rest) = rest.split_at_checked(key_len).filter(|_| shared == 0 && key_len > 0)?;
+    if shared != 0 || key_len == 0 {
+        return None;
+    }
+
+    let (_, rest) = rest.split_at_checked(key_len)?;
     let (value, rest) = rest.split_at_checked(value_len)?;
     Some((Handle::parse(value)?.0, rest))
 }

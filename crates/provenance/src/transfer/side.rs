@@ -88,8 +88,8 @@ impl<'a> MigrationSide<'a> {
     }
 
     pub(super) fn is_other_hub_than(&self, other: &Self) -> Result<bool> {
-        let both = self.identity()?.zip(other.identity()?);
-        Ok(both.is_some_and(|(own, other)| (own.consortium, own.hub) != (other.consortium, other.hub)))
+        let (Some(own), Some(other)) = (self.identity()?, other.identity()?) else { return Ok(false) };
+        Ok(own.consortium != other.consortium || own.hub != other.hub)
     }
 
     fn identity(&self) -> Result<Option<StoreIdentity>> {
@@ -107,57 +107,65 @@ impl<'a> MigrationSide<'a> {
     /// Whether the data keys came from a backup, and the hub has not run since.
     pub(super) fn is_restored(&self) -> Result<bool> {
         match &self.rest {
-            Directories(at) => Ok(at.data_keys.join(RESTORED).exists()),
+            Directories(paths) => Ok(paths.data_keys.join(RESTORED).exists()),
             Tables(_, slots) => Ok(slots.are_restored()?),
         }
     }
 
     pub(super) fn mark_restored(&self) -> Result<()> {
         match &self.rest {
-            Directories(at) => write(at.data_keys, RESTORED, b""),
+            Directories(paths) => write(paths.data_keys, RESTORED, b""),
             Tables(_, slots) => Ok(slots.set_restored(true)?),
         }
     }
 
+    /// Reads one part of the store as sorted rows, which are the same for both back ends.
     pub(super) fn rows(&self, part: MigrationPart) -> Result<Rows<'_>> {
-        let kek = |wrapped: Option<Vec<u8>>| Box::new(wrapped.into_iter().map(|wrapped| Ok((Vec::new(), wrapped))));
         Ok(match (part, &self.rest) {
-            (MigrationPart::Family(cf), _) => {
-                let rows = self.db.scan(cf, &[], None).map(|row| row.map(|(key, value)| (key.into(), value.into())));
-                let is_marker = move |(key, _): &Row| cf == Cf::Meta && key == MOVE_KEY;
-                Box::new(rows.filter(move |row| !row.as_ref().is_ok_and(is_marker)))
-            }
-            (MigrationPart::Kek, Directories(at)) => kek(read_if_present(&at.data_keys.join(KEK))?),
-            (MigrationPart::Kek, Tables(_, slots)) => kek(slots.kek()?),
-            (MigrationPart::Slots, Directories(at)) => {
-                let files = segments::list(at.data_keys)?.into_iter();
+            (MigrationPart::Family(cf), _) => self.read_family(cf),
+            (MigrationPart::Kek, Directories(paths)) => kek_to_rows(read_if_present(&paths.data_keys.join(KEK))?),
+            (MigrationPart::Kek, Tables(_, slots)) => kek_to_rows(slots.kek()?),
+            (MigrationPart::Slots, Directories(paths)) => {
+                let files = segments::list(paths.data_keys)?.into_iter();
                 flatten(files.map(|(segment, path)| segments::used_slots(segment, &path)))
             }
             (MigrationPart::Slots, Tables(_, slots)) => {
                 let segments = 0..slots.next_id()?.div_ceil(SLOTS_PER_SEGMENT);
                 flatten(segments.map(|segment| Ok(slots.segment(segment)?)))
             }
-            (MigrationPart::Fences, Directories(at)) => Box::new(fence_files(at.fences)?.into_iter().map(Ok)),
+            (MigrationPart::Fences, Directories(paths)) => Box::new(fence_files(paths.fences)?.into_iter().map(Ok)),
             (MigrationPart::Fences, Tables(databases, _)) => {
                 Box::new(PagedRows::forward(&databases.main, FENCES, &[], None).map(|row| Ok(row?)))
             }
         })
     }
 
+    /// Reads a column family without the migration's marker, which differs between the two sides.
+    fn read_family(&self, cf: Cf) -> Rows<'_> {
+        let rows = self.db.scan(cf, &[], None).map(|row| row.map(|(key, value)| (key.into(), value.into())));
+        let is_marker = move |(key, _): &Row| cf == Cf::Meta && key == MOVE_KEY;
+        Box::new(rows.filter(move |row| !row.as_ref().is_ok_and(is_marker)))
+    }
+
+    /// Writes rows that were read from the same part of the other side.
     pub(super) fn write(&self, part: MigrationPart, rows: &[Row]) -> Result<()> {
         let slots = || rows.iter().filter_map(|(id, slot)| Some((last_number(id)?, slot.as_slice())));
         match (part, &self.rest) {
             (MigrationPart::Family(cf), _) => self.db.load(cf, rows),
-            (MigrationPart::Kek, Directories(at)) => rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek)),
-            (MigrationPart::Kek, Tables(_, to)) => Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?),
-            (MigrationPart::Slots, Directories(at)) => {
-                create_private(at.data_keys)?;
-                segments::write_slots(at.data_keys, &slots().collect::<Vec<_>>())
+            (MigrationPart::Kek, Directories(paths)) => {
+                rows.iter().try_for_each(|(_, kek)| write(paths.data_keys, KEK, kek))
             }
-            (MigrationPart::Slots, Tables(_, to)) => Ok(to.put(slots())?),
-            (MigrationPart::Fences, Directories(at)) => rows.iter().try_for_each(|(name, content)| {
+            (MigrationPart::Kek, Tables(_, key_slots)) => {
+                Ok(rows.iter().try_for_each(|(_, kek)| key_slots.set_kek(kek))?)
+            }
+            (MigrationPart::Slots, Directories(paths)) => {
+                create_private(paths.data_keys)?;
+                segments::write_slots(paths.data_keys, &slots().collect::<Vec<_>>())
+            }
+            (MigrationPart::Slots, Tables(_, key_slots)) => Ok(key_slots.put(slots())?),
+            (MigrationPart::Fences, Directories(paths)) => rows.iter().try_for_each(|(name, content)| {
                 let name = str::from_utf8(name).ok().filter(|name| is_fence(name));
-                write(at.fences, name.ok_or(StoreError::Inconsistent { what: "fence" })?, content)
+                write(paths.fences, name.ok_or(StoreError::Inconsistent { what: "fence" })?, content)
             }),
             (MigrationPart::Fences, Tables(databases, _)) => {
                 Ok(rows.iter().try_for_each(|(name, content)| databases.main.put(FENCES, name, content))?)
@@ -172,11 +180,12 @@ impl<'a> MigrationSide<'a> {
         Cf::ALL.iter().for_each(|cf| batch.delete_from(*cf, &[], &[]));
         mark.iter().for_each(|mark| batch.put(Cf::Meta, MOVE_KEY, mark));
         batch.commit()?;
+
         // An earlier copy may hold what has been erased since.
         Cf::ALL.iter().for_each(|cf| self.db.compact(*cf, &[]));
         self.delete_data_keys()?;
         match &self.rest {
-            Directories(at) => delete_fences(at.fences),
+            Directories(paths) => delete_fences(paths.fences),
             Tables(databases, _) => {
                 let mut writes = PostgresBatch::default();
                 writes.delete_range(FENCES, &[], &range_end(&[]));
@@ -187,15 +196,20 @@ impl<'a> MigrationSide<'a> {
 
     pub(super) fn delete_data_keys(&self) -> Result<()> {
         match &self.rest {
-            Directories(at) if !at.data_keys.exists() => Ok(()),
-            Directories(at) => {
-                let others = [KEK, RESTORED].map(|name| at.data_keys.join(name));
-                segments::list(at.data_keys)?.into_values().chain(others).try_for_each(|path| remove(&path))?;
-                sync_folder(at.data_keys)
+            Directories(paths) if !paths.data_keys.exists() => Ok(()),
+            Directories(paths) => {
+                let others = [KEK, RESTORED].map(|name| paths.data_keys.join(name));
+                segments::list(paths.data_keys)?.into_values().chain(others).try_for_each(|path| remove(&path))?;
+                sync_folder(paths.data_keys)
             }
             Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
         }
     }
+}
+
+/// The wrapped key-encryption key, if there is one, as a row with an empty key.
+fn kek_to_rows<'a>(wrapped: Option<Vec<u8>>) -> Rows<'a> {
+    Box::new(wrapped.into_iter().map(|wrapped| Ok((Vec::new(), wrapped))))
 }
 
 fn flatten<'a>(chunks: impl Iterator<Item = Result<Vec<Row>>> + 'a) -> Rows<'a> {

@@ -54,7 +54,7 @@ fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
         let mut spool = store.envelopes.spool().unwrap();
         let refused = (0..200).find_map(|_| spool.write_all(&[7; 1 << 20]).err()).expect("the disk has an end");
         assert!(matches!(StoreError::of_stream(refused), StoreError::DiskFull { .. }));
-        assert!(store.try_writing().is_err());
+        assert!(matches!(store.try_writing(), Err(StoreError::DiskFull { .. })));
         drop(spool);
         wait_until_writable(&store);
     }
@@ -86,7 +86,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let refused = (0..1_000).find_map(|n| fill(n).err()).expect("the disk has an end");
     assert!(matches!(refused, StoreError::DiskFull { .. }), "{refused:?}");
     assert_eq!(store.trouble(), Some(StorageProblem::Full));
-    assert!(commit(100).is_err());
+    assert!(matches!(commit(100), Err(StoreError::DiskFull { .. })));
     assert_eq!(store.logs.entry(&LOG, LeafIndex(42)).unwrap(), private(42));
 
     std::fs::remove_file(&ballast).unwrap();

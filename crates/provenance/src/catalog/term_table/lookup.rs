@@ -3,7 +3,7 @@
 use super::rows::{DIRECTORY, INVALID, decode_page, kind_prefix, page_key, segment_prefix, slot_map_key};
 use super::slot_map::SlotMap;
 use crate::catalog::term::Term;
-use crate::db::{Db, KeyRange, decode_row};
+use crate::db::{Db, KeyRange, Row, decode_row};
 use crate::error::Result;
 use crate::schema::{Cf, Key, range_end};
 
@@ -20,35 +20,61 @@ pub(crate) fn positions(db: &Db, object: &Key, terms: &[Term], limit: usize) -> 
     if terms.len() * segments.len() > limit {
         return Ok(None);
     }
-    let mut unread: Vec<(Term, KeyRange)> = Vec::new();
-    for segment in segments {
-        let end = range_end(&segment_prefix(object, segment));
-        unread.extend(terms.iter().map(|term| (*term, (page_key(object, segment, (term.first, 0)), end.clone()))));
-    }
-    let mut slots = Vec::new();
-    let mut pages = 1;
-    while !unread.is_empty() {
-        let ranges = Vec::from_iter(unread.iter().map(|(_, range)| range.clone()));
-        let found = db.ranges(Cf::Summary, &ranges, pages)?;
-        for ((term, (_, end)), rows) in std::mem::take(&mut unread).into_iter().zip(found) {
-            let mut rest = None;
-            for (key, page) in &rows {
-                let pairs = decode_page(page)?;
-                slots.extend(pairs.iter().filter(|pair| term.contains(pair.0)).map(|pair| pair.1));
-                rest = pairs.last().filter(|last| last.0 <= term.last).map(|_| [&**key, &[0]].concat());
-            }
-            unread.extend(rest.map(|from| (term, (from, end))));
-        }
-        if slots.len() > limit {
-            return Ok(None);
-        }
-        pages = PAGES_AT_ONCE;
-    }
+
+    let Some(mut slots) = find_slots(db, object, &segments, terms, limit)? else { return Ok(None) };
+
     // Reads hold no snapshot, and a merge moves pairs to a new segment.
     if db.get_many(Cf::Summary, &keys)? != before {
         return Ok(None);
     }
+
     slots.sort_unstable();
     slots.dedup();
     Ok(Some(minicbor::decode::<SlotMap>(map).map_err(|_| INVALID)?.positions(&slots)))
+}
+
+/// Searches each segment of an object's term table for the slots that have any of the terms. Returns `None` if there
+/// are more than `limit`.
+fn find_slots(db: &Db, object: &Key, segments: &[u64], terms: &[Term], limit: usize) -> Result<Option<Vec<u32>>> {
+    let mut unread: Vec<(Term, KeyRange)> = Vec::new();
+    for &segment in segments {
+        let end = range_end(&segment_prefix(object, segment));
+        for &term in terms {
+            let start = page_key(object, segment, (term.first, 0));
+            unread.push((term, (start, end.clone())));
+        }
+    }
+
+    // The first round reads one page of each range. Only terms that go on beyond it need further rounds.
+    let mut slots = Vec::new();
+    let mut pages_per_range = 1;
+    while !unread.is_empty() {
+        let ranges = Vec::from_iter(unread.iter().map(|(_, range)| range.clone()));
+        let pages_by_range = db.ranges(Cf::Summary, &ranges, pages_per_range)?;
+        for ((term, (_, end)), pages) in std::mem::take(&mut unread).into_iter().zip(pages_by_range) {
+            if let Some(next_key) = collect_slots(&pages, term, &mut slots)? {
+                unread.push((term, (next_key, end)));
+            }
+        }
+
+        if slots.len() > limit {
+            return Ok(None);
+        }
+        pages_per_range = PAGES_AT_ONCE;
+    }
+    Ok(Some(slots))
+}
+
+/// Adds the slots that have `term` to `slots`. Returns the key at which to continue if later pages may have more.
+fn collect_slots(pages: &[Row], term: Term, slots: &mut Vec<u32>) -> Result<Option<Vec<u8>>> {
+    let mut next_key = None;
+    for (key, page) in pages {
+        let pairs = decode_page(page)?;
+        slots.extend(pairs.iter().filter(|pair| term.contains(pair.0)).map(|pair| pair.1));
+        next_key = match pairs.last() {
+            Some((last_term, _)) if *last_term <= term.last => Some([&**key, &[0]].concat()),
+            _ => None,
+        };
+    }
+    Ok(next_key)
 }

@@ -36,28 +36,57 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     let maps = table.slot_maps()?;
     let stored = table.pairs()?;
     let used = used_slots(&maps);
-    let new = fingerprints(&terms.pairs);
-    let free = first_free(&used, new.len());
-    let reused = maps.last().map(|base| reuse_slots(base, &fingerprints(&stored), &new, free));
-    let is_compact = |slots: &Vec<u32>| SlotMap::new(0, slots).stretches.len() * STRETCH_LENGTH_MIN <= slots.len();
-    let slots = reused.filter(is_compact).unwrap_or_else(|| (free..).take(new.len()).collect());
+    let slots = assign_slots(terms, maps.last(), &stored, &used);
 
-    let placed = terms.pairs.iter().filter_map(|(term, position)| Some((*term, *slots.get(*position as usize)?)));
+    // The table already has the terms of a slot that another version uses.
     let mut added = Vec::with_capacity(terms.pairs.len());
-    added.extend(placed.filter(|(_, slot)| used.get(*slot as usize) != Some(&true)));
+    for &(term, position) in &terms.pairs {
+        if let Some(&slot) = slots.get(position as usize)
+            && !is_used(&used, slot)
+        {
+            added.push((term, slot));
+        }
+    }
+
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
     if stored.len() + stretches + added.len() > TABLE_SIZE_MAX {
         table.keep_in(batch);
         return Ok(false);
     }
-    let mut unposted = Vec::from_iter(added.chunk_by(|a, b| a.0 == b.0).filter_map(|pairs| Some(pairs.first()?.0)));
-    retain_absent(&mut unposted, &stored);
+
+    // Only terms that are new to the table need a row in the index.
+    let mut new_terms = Vec::from_iter(added.chunk_by(|a, b| a.0 == b.0).filter_map(|pairs| Some(pairs.first()?.0)));
+    retain_absent(&mut new_terms, &stored);
+
     // The segment comes first, so that its pairs are freed before the postings fill the batch.
     table.add_segment(batch, added)?;
-    unposted.into_iter().for_each(|term| batch.put(Cf::Index, posting(term, object.as_ref()), []));
+    for term in new_terms {
+        batch.put(Cf::Index, posting(term, object.as_ref()), []);
+    }
+
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
     table.finish(batch);
     Ok(true)
+}
+
+/// Chooses the slot of each unit of a new version. Unchanged units keep the slots that they have in `base`, unless
+/// that would fragment the slot map.
+fn assign_slots(terms: &UnitTerms, base: Option<&SlotMap>, stored: &[Pair], used: &[bool]) -> Vec<u32> {
+    let new = fingerprints(&terms.pairs);
+    let free = first_free(used, new.len());
+    if let Some(base) = base {
+        let slots = reuse_slots(base, &fingerprints(stored), &new, free);
+        let is_compact = SlotMap::new(0, &slots).stretches.len() * STRETCH_LENGTH_MIN <= slots.len();
+        if is_compact {
+            return slots;
+        }
+    }
+
+    (free..).take(new.len()).collect()
+}
+
+fn is_used(used: &[bool], slot: u32) -> bool {
+    used.get(slot as usize) == Some(&true)
 }
 
 /// Removes a version, and the pairs that no other version uses. Adds their terms to `unused`, and then takes out of `unused` every
@@ -68,19 +97,24 @@ pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>)
         table.keep_in(batch);
         return Ok(());
     }
+
     table.delete(batch, &slot_map_key(object));
     let used = used_slots(&table.slot_maps()?);
     for key in table.keys(kind_prefix(object, PAGE)) {
         let pairs = decode_page(table.rows.get(&key).ok_or(INVALID)?)?;
-        let (kept, dropped): (Vec<Pair>, Vec<Pair>) =
-            pairs.into_iter().partition(|pair| used.get(pair.1 as usize) == Some(&true));
-        if !dropped.is_empty() {
-            // The key may hold a dropped term, too.
-            table.delete(batch, &key);
-            table.put_pages(batch, parse_page_key(&key).ok_or(INVALID)?.1, &kept)?;
-            unused.extend(dropped.iter().map(|pair| pair.0));
+        let (retained, dropped): (Vec<Pair>, Vec<Pair>) =
+            pairs.into_iter().partition(|(_, slot)| is_used(&used, *slot));
+        if dropped.is_empty() {
+            continue;
         }
+
+        // A page's key contains its last term, which may be a dropped one, so the page gets a new key.
+        table.delete(batch, &key);
+        let (_, segment) = parse_page_key(&key).ok_or(INVALID)?;
+        table.put_pages(batch, segment, &retained)?;
+        unused.extend(dropped.iter().map(|(term, _)| *term));
     }
+
     unused.sort_unstable();
     retain_absent(unused, &table.pairs()?);
     table.finish(batch);
@@ -130,11 +164,13 @@ fn fingerprints(pairs: &[Pair]) -> Vec<u64> {
 fn reuse_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Vec<u32> {
     let fingerprint_of = |slot: u32| stored.get(slot as usize).copied().unwrap_or(0);
     let old = Vec::from_iter(base.ranges().flatten().map(|slot| (fingerprint_of(slot), slot)));
+
     // A repeated unit, such as a common tag, does not show where in `base` to continue.
     let mut unique = HashMap::<u64, Option<usize>>::with_capacity(old.len());
     for (position, (fingerprint, _)) in old.iter().enumerate() {
         unique.entry(*fingerprint).and_modify(|known| *known = None).or_insert(Some(position));
     }
+
     let mut slots = Vec::with_capacity(new.len());
     let mut next = 0;
     for fingerprint in new {

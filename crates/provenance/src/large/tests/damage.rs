@@ -31,7 +31,8 @@ fn is_refused(store: &Store, whole: &[u8]) -> bool {
     let mut read = Vec::new();
     let streamed = store.objects.read_payload(&object(1)).map(|reader| reader.unwrap().read_to_end(&mut read));
     assert!(whole.starts_with(&read));
-    let refused = store.objects.payload(&object(1)).is_err();
+    let refused =
+        matches!(store.objects.payload(&object(1)), Err(StoreError::PayloadLost | StoreError::DataKeys { .. }));
     assert_eq!(refused, !matches!(streamed, Ok(Ok(_))));
     refused
 }
@@ -144,7 +145,7 @@ fn a_repair_gives_up_what_lost_a_sector_and_nothing_else() {
         }
     }
     assert_eq!(lost, 1);
-    assert!(open(dir.path()).envelopes.envelope(&digest(1)).is_err());
+    assert!(matches!(open(dir.path()).envelopes.envelope(&digest(1)), Err(StoreError::Damaged { .. })));
 
     let plan = FsckOptions { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, repair) = Store::repair(&dir.path().join("db"), &StoreOptions::default(), &plan).unwrap();

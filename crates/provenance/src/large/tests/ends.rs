@@ -51,7 +51,8 @@ fn erased_values_leave_the_disk() {
     let mut reader = store.objects.read_payload(&object(1)).unwrap().unwrap();
     store.objects.erase_object(&object(1)).unwrap();
     assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::Erased)));
-    assert!(reader.read_to_end(&mut Vec::new()).is_err(), "whoever reads it meanwhile gets no more");
+    let outcome = reader.read_to_end(&mut Vec::new()).map_err(StoreError::of_stream);
+    assert!(matches!(outcome, Err(StoreError::PayloadLost)), "whoever reads it meanwhile gets no more");
     assert!(store.db.bytes(Cf::Piece) < 5 * LARGE as u64);
     store.envelopes.erase_envelope(&digest(1)).unwrap();
     assert!(store.envelopes.envelope(&digest(1)).unwrap().is_none());
@@ -106,7 +107,8 @@ fn a_large_document_lies_in_pieces_until_it_is_dealt_with() {
     assert_eq!(piece_rows(&store), ROWS);
     let mut reader = store.queues.read_document(Queue::Contribution, numbers[1]).unwrap().unwrap();
     store.queues.remove(Queue::Contribution, &numbers).unwrap();
-    assert!(reader.read_to_end(&mut Vec::new()).is_err());
+    let outcome = reader.read_to_end(&mut Vec::new()).map_err(StoreError::of_stream);
+    assert!(matches!(outcome, Err(StoreError::PayloadLost)));
     assert_eq!((piece_rows(&store), store.db.scan(Cf::Large, &[], None).count()), (0, 0));
 }
 

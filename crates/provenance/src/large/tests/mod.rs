@@ -160,7 +160,8 @@ fn ranges_are_right_at_every_border() {
     }
     assert_eq!(reader.seek(SeekFrom::End(-1)).unwrap(), LARGE as u64 - 1);
     assert_eq!(reader.seek(SeekFrom::Current(-1)).unwrap(), LARGE as u64 - 2);
-    assert!(reader.seek(SeekFrom::Current(-(LARGE as i64))).is_err());
+    let before_start = reader.seek(SeekFrom::Current(-(LARGE as i64)));
+    assert_eq!(before_start.unwrap_err().kind(), std::io::ErrorKind::InvalidInput);
     assert_eq!(
         store.envelopes.envelope_range(&digest(2), 990, 20).unwrap().unwrap(),
         (1_000, bytes(2, 1_000)[990..].to_vec())
