@@ -107,6 +107,7 @@ impl ControlServices {
         queue: &Arc<SubmissionQueue>,
         attachments: &Arc<AttachmentService>,
     ) -> Self {
+        // Each service holds its own handles to the parts of the hub that it uses.
         let log = || services.log.clone();
         let lifecycle = || services.lifecycle.clone();
         let catalog = || services.catalog.clone();
@@ -117,8 +118,12 @@ impl ControlServices {
         let benign = || services.publisher.benign.clone();
         let store = || services.store.clone();
         let orders = || OperatorActionLog::new(services);
+
+        // All routes share one limit on concurrent uploads.
         let limiter = UploadLimiter::default();
         let uploads = || limiter.clone();
+
+        // These services come first, because others are built from them.
         let logs = LogQueryService { store: store(), log: log() };
         let objects = ObjectQueryService {
             store: store(),
@@ -142,7 +147,8 @@ impl ControlServices {
             inspection: Arc::default(),
         };
         let holds = HeldPublishService { publisher: publisher(), orders: orders() };
-        let recalls = WithdrawalService { log: log(), withdrawals: withdrawals(), sync: sync(), orders: orders() };
+        let withdrawal_service =
+            WithdrawalService { log: log(), withdrawals: withdrawals(), sync: sync(), orders: orders() };
         let reviews = ReviewService {
             store: store(),
             log: log(),
@@ -152,6 +158,7 @@ impl ControlServices {
             ingest: services.ingest.clone(),
             orders: orders(),
         };
+
         Self {
             status: StatusService {
                 missed: services.missed.clone(),
@@ -180,7 +187,7 @@ impl ControlServices {
                 reviews: reviews.clone(),
                 contacts: contacts.clone(),
                 holds: holds.clone(),
-                recalls: recalls.clone(),
+                recalls: withdrawal_service.clone(),
             },
             list: ObjectListService { catalog: catalog(), membership: services.log.membership.clone() },
             export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
@@ -228,7 +235,7 @@ impl ControlServices {
             contacts,
             disk,
             holds,
-            recalls,
+            recalls: withdrawal_service,
             reviews,
         }
     }

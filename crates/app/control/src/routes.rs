@@ -34,6 +34,7 @@ impl ControlServices {
         let listing = BlockListExplainer { search: self.search.clone(), context: context.clone(), block_lists };
         let subjects = SubjectRequests::new(context, data, self.orders.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
+
         Router::new()
             .merge(accounts::routes(admin))
             .merge(benign::routes(self.benign.clone()))

@@ -25,29 +25,29 @@ impl Drop for SocketFile {
 
 /// Binds the socket, replacing a stale socket file.
 pub fn claim(path: &Path) -> Result<(UnixListener, SocketFile), SocketError> {
-    let at = |source| SocketError::Io { path: path.to_owned(), source };
+    let io_error = |source| SocketError::Io { path: path.to_owned(), source };
     check_directory(path)?;
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(at(error)),
+        Err(error) => return Err(io_error(error)),
         Ok(found) if !found.file_type().is_socket() => return Err(SocketError::NoSocket(path.to_owned())),
         Ok(_) if BlockingStream::connect(path).is_ok() => return Err(SocketError::Taken(path.to_owned())),
-        Ok(_) => fs::remove_file(path).map_err(at)?,
+        Ok(_) => fs::remove_file(path).map_err(io_error)?,
     }
-    let listener = UnixListener::bind(path).map_err(at)?;
+    let listener = UnixListener::bind(path).map_err(io_error)?;
     let file = SocketFile(path.to_owned());
-    fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE)).map_err(at)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE)).map_err(io_error)?;
     Ok((listener, file))
 }
 
 /// Rejects a world-writable directory, in which any user could replace the socket.
 fn check_directory(path: &Path) -> Result<(), SocketError> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let at = |source| SocketError::Io { path: directory.to_owned(), source };
+    let io_error = |source| SocketError::Io { path: directory.to_owned(), source };
     if !directory.exists() {
-        fs::DirBuilder::new().mode(DIRECTORY_MODE).create(directory).map_err(at)?;
+        fs::DirBuilder::new().mode(DIRECTORY_MODE).create(directory).map_err(io_error)?;
     }
-    let mode = fs::metadata(directory).map_err(at)?.mode();
+    let mode = fs::metadata(directory).map_err(io_error)?.mode();
     if mode & WRITABLE_BY_ALL != 0 {
         return Err(SocketError::Directory { path: directory.to_owned(), mode: mode & 0o7777 });
     }

@@ -52,8 +52,8 @@ async fn list(State(admin): AccountAdminState, Params(query): Params<AccountQuer
 }
 
 async fn order(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
-    let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, order)?)).await?))
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, request)?)).await?))
 }
 
 async fn assets(State(admin): AccountAdminState, Params(query): Params<AssetsQuery>) -> ApiResult<OrganisationAssets> {

@@ -85,38 +85,51 @@ pub fn run(client: &ControlClient, command: &BenignCommand, output: Output) -> C
 }
 
 /// Imports each list by itself, so that an invalid one does not stop the others.
-fn import(client: &ControlClient, paths: &[PathBuf], terms: &BenignEntryArguments, output: Output) -> CommandResult {
-    let mut lists = Vec::new();
-    for path in paths {
-        let found = if path.is_dir() { list_files(path) } else { Ok(vec![path.clone()]) };
-        let found = found.map_err(|source| CommandError::file(path, source))?;
-        if found.is_empty() {
-            let source = std::io::Error::new(std::io::ErrorKind::NotFound, "no NAME.json or NAME/list.json found");
-            return Err(CommandError::file(path, source));
-        }
-        lists.extend(found);
-    }
+fn import(client: &ControlClient, paths: &[PathBuf], options: &BenignEntryArguments, output: Output) -> CommandResult {
+    let lists = find_list_files(paths)?;
+
     let mut answer = BenignResponse::default();
-    let mut code = ExitCode::Ok;
-    let query = QueryStringBuilder::of("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
+    let mut exit_code = ExitCode::Ok;
+    let query = QueryStringBuilder::of("reason", Some(&options.reason)).with("expires_in_s", options.expires);
     let import_one = |path: &Path| -> Result<BenignResponse, CommandError> {
         Ok(client.upload("/v1/benign/lists", query.clone(), files::read(path, LIST_BYTES_MAX)?)?)
     };
+
     for path in &lists {
         match import_one(path) {
-            Ok(one) => {
-                answer.entries.extend(one.entries);
-                answer.warnings.extend(one.warnings);
+            Ok(imported) => {
+                answer.entries.extend(imported.entries);
+                answer.warnings.extend(imported.warnings);
             }
             Err(error) if lists.len() > 1 && is_fault_of_list(&error) => {
                 answer.warnings.push(format!("`{}` was skipped: {error}", path.display()));
-                code = ExitCode::Failure;
+                exit_code = ExitCode::Failure;
             }
             Err(error) => return Err(error),
         }
     }
+
     output.print(&answer, |answer| format!("Imported:\n{}{}", table(&answer.entries), warnings(&answer.warnings)));
-    Ok(code)
+    Ok(exit_code)
+}
+
+/// Replaces each directory with the warning lists in it. A directory without any is an error.
+fn find_list_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
+    let mut lists = Vec::new();
+    for path in paths {
+        if !path.is_dir() {
+            lists.push(path.clone());
+            continue;
+        }
+
+        let files = list_files(path).map_err(|source| CommandError::file(path, source))?;
+        if files.is_empty() {
+            let source = std::io::Error::new(std::io::ErrorKind::NotFound, "no NAME.json or NAME/list.json found");
+            return Err(CommandError::file(path, source));
+        }
+        lists.extend(files);
+    }
+    Ok(lists)
 }
 
 fn is_fault_of_list(error: &CommandError) -> bool {

@@ -52,8 +52,8 @@ async fn list(State(control): State<BenignValues>) -> Json<BenignResponse> {
 }
 
 async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
-    let order: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.change(caller, order))?))
+    let request: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| control.change(caller, request))?))
 }
 
 async fn import(
@@ -69,38 +69,43 @@ async fn import(
 
 impl BenignValues {
     /// Applies a change and records the operator who made it. Blocks the thread.
-    pub fn change(&self, caller: Caller, order: BenignRequest) -> Result<BenignResponse, ServiceError> {
-        if order.values.is_empty() {
+    pub fn change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
+        if request.values.is_empty() {
             return Err(ServiceError::usage("the request contains no values"));
         }
-        let (uid, terms) = terms(caller, order.reason, order.expires_in_s)?;
-        let (verb, entries) = match order.order {
-            BenignChange::Add => ("mark as benign", self.benign.add(&order.values, false, &terms)?),
-            BenignChange::Allow => ("allow in block lists", self.benign.add(&order.values, true, &terms)?),
-            BenignChange::Remove => ("remove from the guard", self.benign.remove(&order.values)?),
+        let (uid, options) = terms(caller, request.reason, request.expires_in_s)?;
+        let (verb, entries) = match request.order {
+            BenignChange::Add => ("mark as benign", self.benign.add(&request.values, false, &options)?),
+            BenignChange::Allow => ("allow in block lists", self.benign.add(&request.values, true, &options)?),
+            BenignChange::Remove => ("remove from the guard", self.benign.remove(&request.values)?),
         };
-        self.record(verb, &entries, uid, terms);
+        self.record(verb, &entries, uid, options);
         Ok(BenignResponse { entries, ..BenignResponse::default() })
     }
 
     /// Imports a warning list and records the operator who did so. Blocks the thread.
     pub fn import(&self, caller: Caller, json: Vec<u8>, query: ImportQuery) -> Result<BenignResponse, ServiceError> {
-        let (uid, terms) = terms(caller, query.reason, query.expires_in_s)?;
-        let (entry, list) = self.benign.import(json, &terms)?;
+        let (uid, options) = terms(caller, query.reason, query.expires_in_s)?;
+        let (entry, list) = self.benign.import(json, &options)?;
         let mut answer = BenignResponse { entries: vec![entry], ..BenignResponse::default() };
         if list.unusable > 0 {
             answer.warnings.push(format!("`{}`: {} of {} entries cannot be used", list.name, list.unusable, list.len));
         }
-        if self.benign.configured_lists().iter().any(|it| it.name == list.name && it.version > list.version) {
+        if self
+            .benign
+            .configured_lists()
+            .iter()
+            .any(|configured| configured.name == list.name && configured.version > list.version)
+        {
             answer.warnings.push(format!("`{}`: the newer version in [publish] warninglists applies", list.name));
         }
-        self.record("import a warning list", &answer.entries, uid, terms);
+        self.record("import a warning list", &answer.entries, uid, options);
         Ok(answer)
     }
 
-    fn record(&self, verb: &str, entries: &[BenignEntry], uid: u32, terms: BenignEntryOptions) {
+    fn record(&self, verb: &str, entries: &[BenignEntry], uid: u32, options: BenignEntryOptions) {
         let values = abridged(entries.iter().map(|entry| &entry.value), RECORDED_VALUES_MAX);
-        self.orders.note(uid, format!("{verb}: {values}"), terms.reason);
+        self.orders.note(uid, format!("{verb}: {values}"), options.reason);
     }
 }
 

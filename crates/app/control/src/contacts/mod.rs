@@ -48,12 +48,14 @@ async fn list(State(control): RouteState) -> ApiResult<ContactsResponse> {
     Ok(Json(control.contacts()?))
 }
 
+/// Replaces, confirms or erases this hub's contacts, and sends the result to the other hubs.
 async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // Discard the parser's error, which may quote the personal data in the request.
-    let order: ContactsRequest =
+    let request: ContactsRequest =
         serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid contacts request"))?;
-    let contacts = match order {
+
+    let contacts = match request {
         ContactsRequest::State { contacts } if contacts.is_empty() => {
             return Err(ServiceError::usage("the contact list is empty")
                 .hint("to remove all contacts, run `cresset contacts erase`")
@@ -66,6 +68,7 @@ async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResp
         },
         ContactsRequest::Erase => Vec::new(),
     };
+
     let card = ContactCard { confirmed: control.log.now(), contacts };
     card.check().map_err(ServiceError::usage)?;
     contacts::state(&control.sync, &card.to_bytes())?;
@@ -76,21 +79,25 @@ async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResp
 async fn copy(State(control): RouteState, Params(query): Params<ContactCopyQuery>) -> ApiResult<ContactCopyResponse> {
     let ContactCopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
-    let associate = snapshot.associates.iter().find(|associate| associate.name == to);
-    let associate =
-        associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
+    let Some(associate) = snapshot.associates.iter().find(|associate| associate.name == to) else {
+        return Err(ServiceError::not_found_text(format!("no associate `{to}` in the roster")).into());
+    };
     if !associate.role.may_read(AssociateDataKind::Contacts) {
         let role = associate.role.word();
         return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
     }
-    let held = control.store.contacts()?;
-    let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
+
+    let stored = control.store.contacts()?;
+    let cards =
+        stored.iter().map(|stored| Ok((stored.hub, parse_card(stored)?))).collect::<Result<_, ServiceError>>()?;
     let directory = ContactDirectory { cards };
+
     let consortium = control.log.consortium;
     let from = control.log.me;
     let info = SealedContactDirectory::info(Suite::Hybrid2026, &consortium, &from, &to);
     let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
     let sealed = sealed.map_err(ServiceError::internal)?;
+
     let copy = SealedContactDirectory { consortium, from, to, sealed };
     let file = HEXLOWER.encode(&copy.to_bytes());
     Ok(Json(ContactCopyResponse { to: copy.to, hubs: directory.cards.len(), file }))
@@ -104,9 +111,9 @@ impl ContactService {
     pub fn contacts(&self) -> Result<ContactsResponse, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
-        for held in self.store.contacts()? {
-            let Some(hub) = roster.hub(&held.hub) else { continue };
-            let card = parse_card(&held)?;
+        for stored in self.store.contacts()? {
+            let Some(hub) = roster.hub(&stored.hub) else { continue };
+            let card = parse_card(&stored)?;
             if !card.contacts.is_empty() {
                 let country = hub.country.to_string();
                 let contacts = card.contacts.into_iter().map(ContactEntry::from).collect();
@@ -130,13 +137,13 @@ impl ContactService {
     }
 
     fn own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
-        let held = self.store.contacts()?;
-        held.iter().find(|held| held.hub == self.log.me).map(parse_card).transpose()
+        let stored = self.store.contacts()?;
+        stored.iter().find(|stored| stored.hub == self.log.me).map(parse_card).transpose()
     }
 }
 
 const STATE: &str = "`cresset contacts state FILE`";
 
-fn parse_card(held: &StoredContacts) -> Result<ContactCard, ServiceError> {
-    ContactCard::from_bytes(&held.card).map_err(ServiceError::integrity)
+fn parse_card(stored: &StoredContacts) -> Result<ContactCard, ServiceError> {
+    ContactCard::from_bytes(&stored.card).map_err(ServiceError::integrity)
 }

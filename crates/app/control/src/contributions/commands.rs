@@ -48,6 +48,7 @@ pub enum ContributionCommand {
     },
 }
 
+/// Runs a `cresset contribution` subcommand and prints its result.
 pub fn run(client: &ControlClient, command: &ContributionCommand, output: Output) -> CommandResult {
     match command {
         ContributionCommand::List => output.finish(&client.get("/v1/contributions")?, text::list),

@@ -16,7 +16,7 @@ use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OperatorActionLog, reason_of};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
-use cresset_hub::catalog::ownership::{Owner, ReplacedContent};
+use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::request::PublishQuery;
@@ -103,32 +103,44 @@ impl ContributionService {
         self.replaced_by(accounts, &summary, &native)
     }
 
+    /// Lists the stored objects that the document `native` would replace, each with its owner's name and whether it
+    /// belongs to someone other than the contributor.
     fn replaced_by(
         &self,
         accounts: &Accounts,
         summary: &ContributionSummary,
         native: &[u8],
     ) -> Result<Vec<ReplacedObject>, ServiceError> {
-        let contributor =
-            self.submissions.get(QueueNumber(summary.id))?.map(|one| Owner::Organisation(one.organisation));
+        let submission = self.submissions.get(QueueNumber(summary.id))?;
+        let contributor = submission.map(|submission| Owner::Organisation(submission.organisation));
+
         let accounts = accounts.snapshot();
-        let snapshot = self.log.membership.snapshot();
-        let names: BTreeMap<_, _> = accounts.all().map(|it| (it.organisation.uuid, &it.organisation.name)).collect();
-        let name = |owner| match owner {
-            Owner::Operator => "this hub's operators".to_owned(),
-            Owner::Hub(hub) => snapshot.roster.hub(&hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone()),
-            Owner::Organisation(uuid) => {
-                names.get(&uuid).map_or("a polled source or former account", |name| name.as_str()).to_owned()
-            }
-        };
-        let describe = |one: ReplacedContent| ReplacedObject {
-            object: one.object.hyphenated(),
-            owner: name(one.owner),
-            // A MISP event replaces only itself.
-            foreign: contributor.map_or(summary.taken, |contributor| !contributor.may_change(one.owner)),
-            id: one.id,
-        };
-        Ok(self.publisher.replaced_by(summary.media_type.as_deref(), native)?.into_iter().map(describe).collect())
+        let membership = self.log.membership.snapshot();
+        let organisation_names: BTreeMap<_, _> =
+            accounts.all().map(|account| (account.organisation.uuid, &account.organisation.name)).collect();
+
+        let mut replaced = Vec::new();
+        for content in self.publisher.replaced_by(summary.media_type.as_deref(), native)? {
+            let owner = match content.owner {
+                Owner::Operator => "this hub's operators".to_owned(),
+                Owner::Hub(id) => match membership.roster.hub(&id) {
+                    Some(hub) => hub.domain.clone(),
+                    None => id.to_string(),
+                },
+                Owner::Organisation(uuid) => match organisation_names.get(&uuid) {
+                    Some(&name) => name.clone(),
+                    None => "a polled source or former account".to_owned(),
+                },
+            };
+
+            let foreign = match contributor {
+                Some(contributor) => !contributor.may_change(content.owner),
+                // The contribution is a MISP event, which replaces only itself.
+                None => summary.taken,
+            };
+            replaced.push(ReplacedObject { id: content.id, object: content.object.hyphenated(), owner, foreign });
+        }
+        Ok(replaced)
     }
 
     /// Returns a contribution with its unparsed document.
@@ -198,20 +210,20 @@ impl ContributionService {
         &self,
         accounts: &Accounts,
         number: QueueNumber,
-        one: Submission,
+        submission: Submission,
     ) -> Result<ContributionSummary, ServiceError> {
         let accounts = accounts.snapshot();
-        let known = accounts.get(&one.account);
+        let account = accounts.get(&submission.account);
         Ok(ContributionSummary {
             id: number.0,
-            event: one.object.hyphenated(),
-            version: one.version.0,
-            account: known.map_or_else(|| one.account.to_string(), |known| known.name.clone()),
-            organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
-            since: one.since.0,
-            taken: self.submissions.is_taken(number, &one)?,
-            title: one.title,
-            media_type: Some(one.media_type),
+            event: submission.object.hyphenated(),
+            version: submission.version.0,
+            account: account.map_or_else(|| submission.account.to_string(), |account| account.name.clone()),
+            organisation: account.map(|account| account.organisation.name.clone()).unwrap_or_default(),
+            since: submission.since.0,
+            taken: self.submissions.is_taken(number, &submission)?,
+            title: submission.title,
+            media_type: Some(submission.media_type),
         })
     }
 

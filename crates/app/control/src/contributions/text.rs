@@ -25,11 +25,13 @@ pub fn list(answer: &ContributionList) -> String {
 pub fn one(answer: &ContributionResponse) -> String {
     let ContributionSummary { id, event, version, title, account, organisation, since, taken, media_type } =
         &answer.summary;
+
     let mut facts = Table::new(0);
     facts.row(["event", &format!("{event} version {version}")]);
     facts.row(["title", title]);
     facts.row(["from", &format!("{account}, {organisation}")]);
     facts.row(["since", &time(*since)]);
+
     for replaced in answer.replaces.iter().take(REPLACED_MAX) {
         facts.row(["replaces", &format!("{} of {}", replaced.id, replaced.owner)]);
     }
@@ -39,10 +41,18 @@ pub fn one(answer: &ContributionResponse) -> String {
     if *taken {
         facts.row(["UUID", "already used by another owner's object: reject this contribution. Do not mention that object to the author, who may not be allowed to see it"]);
     }
+
     let mut units = Table::headed(0, &["unit", "tlp", "what", "value"]);
-    for one in &answer.units {
-        units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.value]);
+    for contributed in &answer.units {
+        units.row([
+            &format!("#{}", contributed.unit.position),
+            &contributed.unit.tlp,
+            &contributed.unit.label,
+            &contributed.value,
+        ]);
     }
+
+    // Only MISP events have no media type, and only their authors can read why they were refused.
     let refusal = if media_type.is_some() { "deletes it" } else { "rejects it and tells its author why" };
     format!(
         "{}\n{}\nWhat you can do\n\

@@ -48,37 +48,49 @@ pub fn back_up(
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(data_dir.software_keys().folders());
+
     // A store that rejects writes must still be backed up. If the error matters, copying the attachments reports it again.
     let _ = cresset_attachments::backup::remember(store, directory);
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
-    let copied = cresset_attachments::backup::back_up(store, attachments, directory);
+    let attachment_copy = cresset_attachments::backup::back_up(store, attachments, directory);
+
     let mut warnings = Vec::new();
     if !manifest.has_data_keys() {
         warnings
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
-    } else if copied.is_ok()
+    } else if attachment_copy.is_ok()
         && let Err(error) = set_last_time(store, now)
     {
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
+
+    // Erasures and operator actions must also survive the restore of an earlier backup in this directory.
     if let Err(error) = copy_to_backups(store, directory) {
         warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
     }
     if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
         warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
     }
-    let loss = unreadable::summary(store.unreadable());
-    warnings.extend(loss.map(|loss| format!("{loss}, in this backup too; keep the earlier backups")));
-    warnings.extend(other_key_copies(directory, &name)?.iter().map(|copy| {
-        format!(
+
+    if let Some(loss) = unreadable::summary(store.unreadable()) {
+        warnings.push(format!("{loss}, in this backup too; keep the earlier backups"));
+    }
+    for path in other_key_copies(directory, &name)? {
+        warnings.push(format!(
             "{} holds data keys of earlier backups that this hub no longer has. Erasures do not apply to it: delete it with those backups",
-            copy.display()
-        )
-    }));
+            path.display()
+        ));
+    }
+
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
-    let copied = copied?;
-    let made = answer(directory, &name, &manifest, new_bytes + copied.new_bytes);
-    Ok(BackupResponse { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
+    let attachment_copy = attachment_copy?;
+    let response = answer(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes);
+    Ok(BackupResponse {
+        warnings,
+        files: response.files + attachment_copy.files,
+        bytes: response.bytes + attachment_copy.bytes,
+        ..response
+    })
 }
 
 /// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
@@ -105,6 +117,7 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
                 .to_owned(),
         );
     }
+
     // Backup layout 1 contained neither the accounts nor the software keys.
     if restored.manifest.layout == 1 && !data_dir.join("national").exists() {
         warnings.push(
@@ -113,6 +126,7 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
                 .to_owned(),
         );
     }
+
     warnings.push(
         "items that were pending at the time of the backup are pending again: repeat any later `review drop`, `review \
          answer`, `contribution refuse` and `withdrawals confirm`"
@@ -125,15 +139,20 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
                 .to_owned(),
         );
     }
+
     if !restored.kept.is_empty() {
         warnings.push(format!("kept as found on this disk, not taken from the backup: {}", restored.kept.join(", ")));
     }
-    warnings.extend(restored.replaced_keys.iter().map(|path| {
-        format!("erase/ lacked data keys of the backup and is now {}; delete that once the hub works", path.display())
-    }));
-    warnings.extend(restored.faulty_key_files.iter().map(|path| {
-        format!("{} is missing or damaged; `cresset log fsck` shows which objects cannot be read", path.display())
-    }));
+    if let Some(path) = &restored.replaced_keys {
+        let path = path.display();
+        warnings
+            .push(format!("erase/ lacked data keys of the backup and is now {path}; delete that once the hub works"));
+    }
+    for path in &restored.faulty_key_files {
+        let path = path.display();
+        warnings.push(format!("{path} is missing or damaged; `cresset log fsck` shows which objects cannot be read"));
+    }
+
     warnings
 }
 

@@ -21,7 +21,7 @@ use cresset_provenance::{StorageProblem, Store};
 use parking_lot::Mutex;
 
 use self::inspection::{StoreCheckScope, answer, attachment_finding};
-use self::types::{BackupRequest, BackupResponse, DiskState, FsckState};
+use self::types::{BackupRequest, BackupResponse, DiskState, FsckResponse, FsckState};
 
 /// Checks and backs up the store.
 #[derive(Clone)]
@@ -41,33 +41,16 @@ async fn state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     Json(control.inspection.lock().clone())
 }
 
+/// Starts a store check in the background, unless one is running.
 async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     let mut state = control.inspection.lock();
     if !state.running {
         *state = FsckState { running: true, ..FsckState::default() };
-        let inspection = control.inspection.clone();
         let control = control.clone();
         cresset_tasks::spawn_blocking(move || {
-            let directory = control.log.membership.snapshot().directory.clone();
-            let scope = StoreCheckScope { directory: &directory, own: control.log.id };
-            let report = scope.look(&control.store, &|progress| {
-                let mut state = inspection.lock();
-                progress.part.clone_into(&mut state.part);
-                (state.done, state.total) = (progress.done, progress.total);
-            });
-            let report = report.map_err(|error| error.to_string()).and_then(|report| {
-                *inspection.lock() =
-                    FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
-                let mut answer = answer(&control.store, &report);
-                // If the attachments cannot be checked, still report the damage that was found in the store.
-                match control.attachments.verify() {
-                    Ok(damaged) => answer.findings.extend(damaged.into_iter().map(attachment_finding)),
-                    Err(error) if answer.findings.is_empty() => return Err(error.to_string()),
-                    Err(_) => {}
-                }
-                Ok(answer)
-            });
-            let mut state = inspection.lock();
+            let report = control.run_fsck();
+
+            let mut state = control.inspection.lock();
             state.running = false;
             match report {
                 Ok(report) => state.report = Some(report),
@@ -82,9 +65,9 @@ async fn backup(State(control): State<StoreMaintenance>, body: Body) -> ApiResul
     let StoreMaintenance { store, log, attachments, .. } = control;
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
-    let made =
+    let task =
         blocking(move || Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?));
-    Ok(Json(made.await?))
+    Ok(Json(task.await?))
 }
 
 /// The message and remedy for missing files of this hub's attachments.
@@ -98,6 +81,29 @@ pub const DISK_WARN_BYTES: u64 = 10 << 30;
 pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 
 impl StoreMaintenance {
+    /// Checks the store and then the attachments, and reports its progress in `inspection`. Blocks the thread.
+    fn run_fsck(&self) -> Result<FsckResponse, String> {
+        let directory = self.log.membership.snapshot().directory.clone();
+        let scope = StoreCheckScope { directory: &directory, own: self.log.id };
+        let result = scope.look(&self.store, &|progress| {
+            let mut state = self.inspection.lock();
+            progress.part.clone_into(&mut state.part);
+            state.done = progress.done;
+            state.total = progress.total;
+        });
+        let report = result.map_err(|error| error.to_string())?;
+
+        *self.inspection.lock() = FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
+        let mut response = answer(&self.store, &report);
+        match self.attachments.verify() {
+            Ok(damaged) => response.findings.extend(damaged.into_iter().map(attachment_finding)),
+            Err(error) if response.findings.is_empty() => return Err(error.to_string()),
+            // If the attachments cannot be checked, still report the damage that was found in the store.
+            Err(_) => {}
+        }
+        Ok(response)
+    }
+
     /// The directory of the embedded database; `None` on PostgreSQL.
     pub fn database_dir(&self) -> Option<&Path> {
         (!self.store.is_postgres()).then(|| self.store.path())

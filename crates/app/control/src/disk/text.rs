@@ -19,16 +19,19 @@ pub fn fsck(answer: &FsckResponse) -> String {
             clean(reason)
         ));
     }
+
     if answer.findings.is_empty() {
         text.push_str("No damage found.\n");
         return text;
     }
+
     let mut table = Table::headed(0, &["log", "part", "leaves", "is", "remedy"]);
     for finding in &answer.findings {
         let log = finding.log.as_deref().unwrap_or("all");
         table.row([log, &finding.part, &range(finding), &finding.fault, &finding.remedy]);
     }
     text.push_str(&table.render());
+
     if answer.findings.iter().any(FsckFinding::is_lost_key) {
         text.push_str(&format!(
             "{} objects cannot be read. If their data keys are lost, a backup from before the loss recovers all of them: \
@@ -37,6 +40,8 @@ pub fn fsck(answer: &FsckResponse) -> String {
             answer.unreadable_objects
         ));
     }
+
+    // End with the next step. A repair cannot recover attachments, so it is not suggested for them alone.
     text.push_str(match &answer.repair {
         None if answer.findings.iter().all(|finding| finding.part == ATTACHMENT_PART) => "",
         Some(_) => {

@@ -36,30 +36,36 @@ pub(crate) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBu
     Err(CommandError::input(folder, "it has no files to publish", hint))
 }
 
+/// Lists the files in `root` whose names have one of `endings`, sorted by path. Skips hidden files and a feed's
+/// manifest.
 fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
     let mut folders = vec![root.to_owned()];
     let mut files = Vec::new();
+
     while let Some(folder) = folders.pop() {
-        let unreadable = |source| CommandError::file(&folder, source);
-        for entry in fs::read_dir(&folder).map_err(unreadable)? {
-            let entry = entry.map_err(unreadable)?;
+        let read_error = |source| CommandError::file(&folder, source);
+        for entry in fs::read_dir(&folder).map_err(read_error)? {
+            let entry = entry.map_err(read_error)?;
             let name = entry.file_name().to_string_lossy().to_lowercase();
             let name = name.strip_suffix(".gz").unwrap_or(&name);
             if name.starts_with('.') || name == MANIFEST {
                 continue;
             }
+
             // Links to folders are not followed: they can form a loop.
-            if with_subfolders && entry.file_type().map_err(unreadable)?.is_dir() {
+            if with_subfolders && entry.file_type().map_err(read_error)?.is_dir() {
                 folders.push(entry.path());
             } else if endings.iter().any(|end| name.ends_with(end)) && !entry.path().is_dir() {
                 files.push(entry.path());
             }
+
             if files.len() > FILES_MAX {
                 let cause = format!("it has more than {FILES_MAX} files");
                 return Err(CommandError::input(root, cause, "publish it in parts"));
             }
         }
     }
+
     files.sort();
     Ok(files)
 }

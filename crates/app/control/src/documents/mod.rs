@@ -105,54 +105,50 @@ impl ValidatedFile {
 impl ValidatedFiles {
     /// Reads and validates all files. If there are MISP files, one invalid file aborts the command; otherwise only that file fails.
     pub fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
-        let mut all =
+        let files = expand_paths(paths, options)?;
+        let mut result =
             Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
-        let mut files = Vec::new();
-        for path in paths {
-            if path.is_dir() {
-                files.extend(folder::files_in(path, options.format.as_deref())?)
-            } else {
-                files.push(path.clone())
-            }
-        }
-        inputs::leave_out_lists(&mut files);
-        if let Some(second) = files.get(1).filter(|_| options.feed.is_some()) {
-            return Err(CommandError::input(
-                second,
-                "an edition of a feed is one file",
-                "join the files, or use a feed for each",
-            ));
-        }
-        let mut total = 0;
+
+        let mut total_bytes = 0;
         let mut has_misp = false;
-        let mut has_other = false;
+        let mut has_other_format = false;
         for path in files {
-            let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
-            let checked = all.import(file, &path).and_then(|imported| {
-                *if imported.0.name == "misp" { &mut has_misp } else { &mut has_other } = true;
-                checked(&path, imported)
-            });
-            match checked {
+            let content = files::read(&path, DOCUMENT_BYTES_MAX)?;
+            let imported = result.import(content, &path);
+            match &imported {
+                Ok((document, _)) if document.name == "misp" => has_misp = true,
+                Ok(_) => has_other_format = true,
+                Err(_) => {}
+            }
+
+            match imported.and_then(|imported| checked(&path, imported)) {
                 Ok(mut document) => {
                     document.inputs = inputs::beside(&path)?;
-                    total += document.bytes;
-                    // A pipe cannot be read twice.
-                    let is_kept =
-                        all.files.is_empty() || total <= BATCH_BYTES || !path.is_file() || path == Path::new("-");
-                    document.text = document.text.filter(|_| is_kept);
-                    all.files.push(document);
+                    total_bytes += document.bytes;
+
+                    // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
+                    let exceeds_cache = !result.files.is_empty() && total_bytes > BATCH_BYTES;
+                    if exceeds_cache && path.is_file() && path != Path::new("-") {
+                        document.text = None;
+                    }
+                    result.files.push(document);
                 }
-                Err(error) => all.failed.push(refused(&path, &error)),
+                Err(error) => result.failed.push(refused(&path, &error)),
             }
-            if has_misp && !all.failed.is_empty() {
-                return Err(all.failed.remove(0));
+
+            if has_misp && !result.failed.is_empty() {
+                return Err(result.failed.remove(0));
             }
         }
-        if all.files.is_empty() && (all.failed.len() == 1 || (!has_other && !all.failed.is_empty())) {
-            return Err(all.failed.remove(0));
+
+        // One error says enough if there was only one file, or if no file could be imported at all.
+        let all_failed = result.files.is_empty() && !result.failed.is_empty();
+        if all_failed && (result.failed.len() == 1 || !has_other_format) {
+            return Err(result.failed.remove(0));
         }
-        all.files.sort_by_key(|document| document.media_type);
-        Ok(all)
+
+        result.files.sort_by_key(|document| document.media_type);
+        Ok(result)
     }
 
     fn import(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
@@ -216,14 +212,18 @@ impl ValidatedFiles {
         let start = body.len();
         for document in self.files.get(batch).unwrap_or_default() {
             let path = &document.path;
-            body.extend((body.len() > start).then_some(b'\n'));
+            if body.len() > start {
+                body.push(b'\n');
+            }
             if body.len() - start + document.bytes > DOCUMENT_BYTES_MAX {
                 let cause = format!("with this file the plan would cover more than {DOCUMENT_BYTES_MAX} bytes");
                 return Err(CommandError::input(path, cause, "plan fewer files at a time"));
             }
+
             let text = match &document.text {
                 Some(text) => Cow::Borrowed(text),
                 None => {
+                    // The file was not kept in memory after it was validated.
                     let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
                     let (imported, layout) = imported.map_err(|error| refused(path, &error))?;
                     // The user's decision applies only to the content that was first read.
@@ -234,6 +234,7 @@ impl ValidatedFiles {
                     Cow::Owned(imported.document)
                 }
             };
+
             if document.is_held {
                 body.extend(hold_list(&text).map_err(|error| refused(path, &error))?);
             } else {
@@ -258,6 +259,27 @@ impl ValidatedFiles {
     }
 }
 
+/// Lists the files to publish: replaces each folder with its files, and leaves out sidecar files.
+fn expand_paths(paths: &[PathBuf], options: &FileOptions) -> Result<Vec<PathBuf>, CommandError> {
+    let mut files = Vec::new();
+    for path in paths {
+        if path.is_dir() {
+            files.extend(folder::files_in(path, options.format.as_deref())?);
+        } else {
+            files.push(path.clone());
+        }
+    }
+    inputs::leave_out_lists(&mut files);
+
+    if options.feed.is_some()
+        && let Some(second) = files.get(1)
+    {
+        let hint = "join the files, or use a feed for each";
+        return Err(CommandError::input(second, "an edition of a feed is one file", hint));
+    }
+    Ok(files)
+}
+
 fn joins(one: &ValidatedFile, other: &ValidatedFile) -> bool {
     one.takes_sequence && one.media_type == other.media_type && one.inputs == other.inputs
 }
@@ -271,14 +293,18 @@ fn about<'a>(options: &'a FileOptions, path: &'a Path) -> FileImportOptions<'a> 
 fn checked(path: &Path, (imported, layout): DocumentWithLayout<'_>) -> Result<ValidatedFile, IntakeError> {
     let media_type = imported.stated_media_type();
     let format = imported.format;
+
     let objects = match media_type {
+        // MISP is the default format, and states no media type.
         None => misp::intake::check(&imported.document)?,
         Some(_) => {
+            // The objects are only counted, so a dummy secret will do.
             let normalised =
                 format.normalise(imported.document.clone(), &IntakeContext { secret: &[0; 32], groups: &[] })?;
             format.summarise(&normalised.document)?.len()
         }
     };
+
     Ok(ValidatedFile {
         path: path.to_owned(),
         format: imported.name,

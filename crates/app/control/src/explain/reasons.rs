@@ -36,8 +36,8 @@ impl PolicyExplainer {
                 ExplainTarget::Published(uuid) => {
                     vec![recipient.explain_published(&PublishedVersion::find(&recipient.control.publisher, &uuid)?)?]
                 }
-                ExplainTarget::Document(file, order) => {
-                    let planned = recipient.control.plan_file(file, &order)?;
+                ExplainTarget::Document(file, parameters) => {
+                    let planned = recipient.control.plan_file(file, &parameters)?;
                     planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
                 }
             };
@@ -50,21 +50,26 @@ impl PolicyExplainer {
     pub async fn why_not(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
         let subject = self.subject(&query, file)?;
         let recipient = self.recipient(&query.hub)?;
+
         blocking(move || {
-            let (planned, given) = match subject {
+            let (planned, received) = match subject {
                 ExplainTarget::Published(uuid) => {
                     let published = PublishedVersion::find(&recipient.control.publisher, &uuid)?;
-                    let (parsed, order) = published.again()?;
+                    let (parsed, parameters) = published.again()?;
                     let decided = recipient.decided(&published);
-                    let given = decided.iter().flat_map(|(release, at)| release.given(*at));
-                    (publish::plan_as_marked(&recipient.control.publisher, parsed, &order)?, Some(given.collect()))
+                    let received = decided.iter().flat_map(|(release, at)| release.given(*at));
+                    (
+                        publish::plan_as_marked(&recipient.control.publisher, parsed, &parameters)?,
+                        Some(received.collect()),
+                    )
                 }
-                ExplainTarget::Document(file, order) => (recipient.control.plan_file(file, &order)?, None),
+                ExplainTarget::Document(file, parameters) => (recipient.control.plan_file(file, &parameters)?, None),
             };
-            let mut tries = SuggestionBudget::default();
-            let objects = planned.iter().map(|planned| recipient.ways(planned, given.as_ref(), &mut tries));
+
+            let mut budget = SuggestionBudget::default();
+            let objects = planned.iter().map(|planned| recipient.ways(planned, received.as_ref(), &mut budget));
             let answer = recipient.answer(objects.collect::<Result<_, _>>()?);
-            Ok(ExplainResponse { cut_short: tries.are_used_up(), ..answer })
+            Ok(ExplainResponse { cut_short: budget.are_used_up(), ..answer })
         })
         .await
     }
@@ -83,10 +88,10 @@ impl PolicyExplainer {
         }
     }
 
-    fn plan_file(&self, file: Vec<u8>, order: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
-        let format = self.publisher.format(order.media_type.as_deref());
+    fn plan_file(&self, file: Vec<u8>, parameters: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
+        let format = self.publisher.format(parameters.media_type.as_deref());
         let (native, _) = intake::take_in(&self.publisher, format, file, IntakeOptions::default(), None)?;
-        Ok(publish::plan(&self.publisher, &native, order)?)
+        Ok(publish::plan(&self.publisher, &native, parameters)?)
     }
 
     fn recipient(&self, text: &str) -> Result<ExplainedRecipient, ServiceError> {
@@ -126,14 +131,15 @@ impl ExplainedRecipient {
         let Some(&(newest, newest_at)) = decided.first() else {
             return Err(ServiceError::not_found("a release decision for that hub, which was not a member then,"));
         };
-        let mut open: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
+
+        let mut unexplained: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
         let mut answers = Vec::new();
         for (release, at) in &decided {
             let given = release.given(*at);
-            answers.extend(self.explain_units(release, *at, &(&open & &given), &labels)?);
-            open = &open - &given;
+            answers.extend(self.explain_units(release, *at, &(&unexplained & &given), &labels)?);
+            unexplained = &unexplained - &given;
         }
-        answers.extend(self.explain_units(newest, newest_at, &open, &labels)?);
+        answers.extend(self.explain_units(newest, newest_at, &unexplained, &labels)?);
         Ok(ExplainedObject { published: true, ..object(&newest.table, &labels, answers) })
     }
 
@@ -170,34 +176,46 @@ impl ExplainedRecipient {
         Ok(object(table, &labels, explained.into_iter().map(|one| answer(one, &labels)).collect()))
     }
 
-    /// The withheld units, with the changes that would release them. `given` is what the hub already has of a published object.
+    /// Lists the units that the hub does not get, each with the alternative sets of changes that would release it.
+    ///
+    /// `received` holds the units that the hub already has of a published object. It is `None` for an unpublished
+    /// document.
     fn ways(
         &self,
         planned: &PlannedPublish,
-        given: Option<&BTreeSet<u32>>,
-        tries: &mut SuggestionBudget,
+        received: Option<&BTreeSet<u32>>,
+        budget: &mut SuggestionBudget,
     ) -> Result<ExplainedObject, ServiceError> {
         let table = &planned.plan.audit;
         let labels = labels(&planned.parsed.object.units);
-        let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let recipient_index = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
         let engine = engine_of(&self.control, table)?;
-        let missing = why_not(&engine, table, at, &self.snapshot.groups_of(&self.hub), tries);
+        let suggestions = why_not(&engine, table, recipient_index, &self.snapshot.groups_of(&self.hub), budget);
+
         let mut answers = Vec::new();
-        for mut one in explain(&engine, table, at) {
-            let ways = match (one.outcome, given) {
+        for mut decision in explain(&engine, table, recipient_index) {
+            let ways = match (decision.outcome, received) {
                 (Outcome::Permit, None) => continue,
+
+                // Policy permits these units now, though an earlier release may have withheld them.
                 (Outcome::Permit, Some(_)) => vec![vec!["you publish it again".to_owned()]],
-                (Outcome::Forbid, _) => {
-                    let ways = missing.iter().filter(|missing| missing.units == one.units).flat_map(|one| &one.ways);
-                    ways.map(|way| way.iter().map(|change| self.words(change)).collect()).collect()
-                }
+                (Outcome::Forbid, _) => suggestions
+                    .iter()
+                    .filter(|suggestion| suggestion.units == decision.units)
+                    .flat_map(|suggestion| &suggestion.ways)
+                    .map(|changes| changes.iter().map(|change| self.words(change)).collect())
+                    .collect(),
             };
-            one.units.retain(|unit| given.is_none_or(|given| !given.contains(unit)));
-            if !one.units.is_empty() {
-                answers.push(ExplainedUnits { released: false, ways, ..answer(one, &labels) });
+
+            if let Some(received) = received {
+                decision.units.retain(|unit| !received.contains(unit));
+            }
+            if !decision.units.is_empty() {
+                answers.push(ExplainedUnits { released: false, ways, ..answer(decision, &labels) });
             }
         }
-        Ok(ExplainedObject { published: given.is_some(), ..object(table, &labels, answers) })
+
+        Ok(ExplainedObject { published: received.is_some(), ..object(table, &labels, answers) })
     }
 
     /// Describes a suggested change, to complete the sentence "the hub would get this if ...".

@@ -24,28 +24,37 @@ pub fn reasons(answer: &ExplainResponse) -> String {
 
 /// Renders the withheld units, and the changes that would release them.
 pub(crate) fn ways(answer: &ExplainResponse) -> String {
-    let objects = answer.objects.iter().map(|object| {
-        let mut text = heading(answer, object);
-        for one in object.answers.iter().filter(|one| !one.released) {
-            text.push_str(&format!("\n  held  {}\n", units(one)));
-            let mut table = Table::new(8);
-            for (number, way) in one.ways.iter().enumerate() {
-                table.row([if number == 0 { "goes if" } else { "or if" }, &way.join(", and ")]);
-            }
-            if let (true, Some(rule)) = (one.ways.is_empty(), one.reasons.first()) {
-                table.row(["stays", &format!("{}: {}", rule.id, rule.words)]);
-            }
-            text.push_str(&table.render());
+    let mut sections = Vec::new();
+    for object in &answer.objects {
+        let mut section = heading(answer, object);
+        for withheld in object.answers.iter().filter(|group| !group.released) {
+            section.push_str(&format!("\n  held  {}\n", units(withheld)));
+            section.push_str(&render_ways_to_release(withheld));
         }
-        text
-    });
-    let mut text = objects.collect::<Vec<_>>().join("\n");
+        sections.push(section);
+    }
+
+    let mut text = sections.join("\n");
     if answer.cut_short {
         text.push_str(
             "\nThe search limit was reached, so not every change was tried. Name one object, or one with fewer markings.\n",
         );
     }
     text
+}
+
+/// Renders the alternative changes that would release the units or, if there are none, the rule that withholds them.
+fn render_ways_to_release(withheld: &ExplainedUnits) -> String {
+    let mut table = Table::new(8);
+    for (number, changes) in withheld.ways.iter().enumerate() {
+        table.row([if number == 0 { "goes if" } else { "or if" }, &changes.join(", and ")]);
+    }
+    if withheld.ways.is_empty()
+        && let Some(rule) = withheld.reasons.first()
+    {
+        table.row(["stays", &format!("{}: {}", rule.id, rule.words)]);
+    }
+    table.render()
 }
 
 fn heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
@@ -57,18 +66,20 @@ fn heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
 }
 
 /// Describes a group of units, as in `#0 container event, #1-3 attribute ip-dst; TLP:GREEN`.
-fn units(one: &ExplainedUnits) -> String {
-    let by_label = alike(one.units.iter().map(|unit| (unit.label.as_str(), unit.position)));
+fn units(group: &ExplainedUnits) -> String {
+    let by_label = alike(group.units.iter().map(|unit| (unit.label.as_str(), unit.position)));
     let labels: Vec<String> =
         by_label.iter().map(|(label, positions)| format!("{} {}", ranges(positions), clean(label))).collect();
-    let tlp = one.units.first().map(|unit| short_tlp(&unit.tlp)).unwrap_or_default();
+    let tlp = group.units.first().map(|unit| short_tlp(&unit.tlp)).unwrap_or_default();
     format!("{}; {tlp}", labels.join(", "))
 }
 
 /// Renders the deciding rule in full, and the other matching rules by id.
-fn why(one: &ExplainedUnits) -> String {
+fn why(decision: &ExplainedUnits) -> String {
     let mut table = Table::new(8);
-    let mut reasons = one.reasons.iter();
+
+    // The deciding rule comes first.
+    let mut reasons = decision.reasons.iter();
     if let Some(rule) = reasons.next() {
         let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
         table.row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
@@ -76,16 +87,18 @@ fn why(one: &ExplainedUnits) -> String {
             table.row(["because", &inputs(&rule.inputs)]);
         }
     }
-    if let Some(at) = one.decided_at {
+    if let Some(at) = decision.decided_at {
         table.row(["decided", &time(at)]);
     }
-    let others: Vec<&str> = reasons.map(|rule: &ExplainedRule| rule.id.as_str()).collect();
-    if !others.is_empty() {
-        table.row(["also", &others.join(", ")]);
+
+    let other_rules: Vec<&str> = reasons.map(|rule: &ExplainedRule| rule.id.as_str()).collect();
+    if !other_rules.is_empty() {
+        table.row(["also", &other_rules.join(", ")]);
     }
-    if !one.obligations.is_empty() {
-        table.row(["after", &one.obligations.join(", ")]);
+    if !decision.obligations.is_empty() {
+        table.row(["after", &decision.obligations.join(", ")]);
     }
+
     table.render()
 }
 

@@ -45,10 +45,17 @@ pub struct ExportArguments {
     pub(crate) red_titles: bool,
 }
 
+/// Asks the hub to write an audit bundle, and prints what was exported.
 pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
     let directory = &arguments.directory;
     // With `--json` the default is not to wait: a script can check `confirmation` instead.
-    let wait_s = arguments.wait.or((!output.json).then_some(WAIT_S)).filter(|seconds| *seconds > 0);
+    let wait_s = match arguments.wait {
+        Some(0) => None,
+        Some(seconds) => Some(seconds),
+        None if output.json => None,
+        None => Some(WAIT_S),
+    };
+
     let titles = if arguments.red_titles { TitleSelection::WithRed } else { TitleSelection::WithoutRed };
     let request = ExportRequest {
         directory: files::absolute(directory)?.to_string_lossy().into_owned(),
@@ -60,7 +67,10 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
         wait_s,
         titles: arguments.titles.then_some(titles),
     };
-    if let Some(wait) = wait_s.filter(|_| !output.json).map(span) {
+
+    if !output.json
+        && let Some(wait) = wait_s.map(span)
+    {
         eprintln!("If the newest leaves are not confirmed yet, this waits up to {wait}. `--wait 0` skips the wait.");
     }
     output.finish(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::export)

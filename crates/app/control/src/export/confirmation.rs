@@ -36,23 +36,24 @@ impl LogConfirmation {
 
     /// Sentences that explain the confirmation rule, the current state and what to do. Options are in backticks.
     pub fn explanation(&self) -> Vec<String> {
-        let of = self.of;
+        let other_states = self.of;
         let rule = match self.majority {
             Some(majority) => format!(
-                "A leaf is confirmed once a majority of the other Member States, {majority} of {of}, have recorded it in \
+                "A leaf is confirmed once a majority of the other Member States, {majority} of {other_states}, have recorded it in \
                  their own logs."
             ),
-            None if of == 0 => {
+            None if other_states == 0 => {
                 let alone = "No other Member State has an active hub, so nobody can confirm the log, and an audit gives \
                              SIGNED-ONLY.";
                 return vec![alone.to_owned()];
             }
             None => format!(
                 "A leaf is confirmed once another Member State has recorded it in its own log. A majority needs at \
-                 least two others, and this consortium has {of}, so an audit gives SIGNED-ONLY unless it is run \
+                 least two others, and this consortium has {other_states}, so an audit gives SIGNED-ONLY unless it is run \
                  with `--confirmed-by any`."
             ),
         };
+
         let until = self.confirmed_until.map(time);
         let extent = match (self.confirmed_size.checked_sub(1), &until) {
             (Some(last), Some(until)) => {
@@ -60,13 +61,14 @@ impl LogConfirmation {
             }
             _ => "No leaf is confirmed yet.".to_owned(),
         };
+
         let Some(first) = self.first_unconfirmed else {
             return vec![rule, format!("{extent} That covers every record that an audit asks about.")];
         };
-        let earlier = until.map(|until| format!(", or end the audit with `--until {until}`")).unwrap_or_default();
+        let alternative = until.map(|until| format!(", or end the audit with `--until {until}`")).unwrap_or_default();
         let remedy = format!(
             "Leaf {first} still waits for {}, so an audit gives SIGNED-ONLY. Hubs that are connected confirm within two \
-             minutes. Export after that{earlier}.",
+             minutes. Export after that{alternative}.",
             self.missing.join(", ")
         );
         vec![rule, extent, remedy]
@@ -94,29 +96,46 @@ impl<'l> ConfirmationSnapshot<'l> {
     pub fn extent(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
         let majority = self.confirmations.majority();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
+
         // Include the last confirmed leaf, whose time is needed if no leaf follows it.
         let start = confirmed_size.saturating_sub(1);
         let end = size.min(confirmed_size + LEAVES_MAX);
         let entries = self.local.logs().entries(&self.log, start..end)?;
         let last_time = entries.last().map(|entry| entry.leaf.time);
-        let leaves = (start..).zip(entries.iter().map(|entry| &entry.leaf));
-        let later: Vec<(u64, &Leaf)> =
-            leaves.filter(|(index, leaf)| *index >= confirmed_size && leaf.kind != LeafKind::Heads).collect();
+
+        // HEADS leaves only record the heads of other logs, and need no confirmation themselves.
+        let unconfirmed: Vec<(u64, &Leaf)> = (start..)
+            .zip(entries.iter().map(|entry| &entry.leaf))
+            .filter(|(index, leaf)| *index >= confirmed_size && leaf.kind != LeafKind::Heads)
+            .collect();
 
         let is_in_period = |time: UnixSeconds| until.is_none_or(|until| time <= until);
-        let mut first_unconfirmed = (end < size && last_time.is_some_and(is_in_period)).then_some(end);
-        for (index, leaf) in &later {
+        let mut first_unconfirmed = None;
+        for (index, leaf) in &unconfirmed {
             if is_in_period(leaf.time) && !self.may_be_slot(*index, leaf)? {
                 first_unconfirmed = Some(*index);
                 break;
             }
         }
-        let before_later = later.iter().map(|(_, leaf)| leaf.time.0.saturating_sub(1)).min();
+
+        // Leaves beyond those that were examined are assumed to need confirmation.
+        if first_unconfirmed.is_none() && end < size && last_time.is_some_and(is_in_period) {
+            first_unconfirmed = Some(end);
+        }
+
+        let confirmed_until = if confirmed_size == 0 {
+            None
+        } else if let Some(earliest) = unconfirmed.iter().map(|(_, leaf)| leaf.time.0).min() {
+            Some(earliest.saturating_sub(1))
+        } else {
+            last_time.map(|time| time.0)
+        };
+
         Ok(LogConfirmation {
             of: self.confirmations.others,
             majority,
             confirmed_size,
-            confirmed_until: before_later.or(last_time.map(|time| time.0)).filter(|_| confirmed_size > 0),
+            confirmed_until,
             first_unconfirmed,
             missing: first_unconfirmed.map(|index| self.missing(LeafIndex(index))).unwrap_or_default(),
         })

@@ -39,47 +39,66 @@ impl<'s> HubRecordFilter<'s> {
         }
     }
 
-    /// Call this in log order. An unreadable record is excluded, because it could concern any hub.
+    /// Whether a private record concerns the filter's hubs. An unreadable record is excluded, because it could
+    /// concern any hub.
+    ///
+    /// Call this in log order: a record is also included if it refers to an earlier one that was.
     pub(super) fn concerns(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
         let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
-        Ok(match RecordKind::of_share(&opening.share) {
+
+        let is_included = match RecordKind::of_share(&opening.share) {
             Some(RecordKind::Release) => {
-                let is_to_them = ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.gets_something(&table));
-                self.releases.extend(is_to_them.then_some(leaf.commitment));
-                is_to_them
+                let is_to_hubs = ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.gets_something(&table));
+                if is_to_hubs {
+                    self.releases.insert(leaf.commitment);
+                }
+                is_to_hubs
             }
             // Also include what the same release sent to other hubs, because the auditor's replay counts its Publish records.
             Some(RecordKind::Publish) => {
-                let is_shown = PublishAudit::decode(&audit).is_ok_and(|view| self.releases.contains(&view.release));
-                self.views.extend(is_shown.then_some(index));
-                is_shown
+                let Ok(view) = PublishAudit::decode(&audit) else { return Ok(false) };
+                let is_release_included = self.releases.contains(&view.release);
+                if is_release_included {
+                    self.views.insert(index);
+                }
+                is_release_included
             }
-            Some(RecordKind::Withdraw) => WithdrawShare::decode(&opening.share)
-                .is_ok_and(|share| share.target_log.is_none() && self.views.contains(&share.target)),
-            Some(RecordKind::Slot) => SlotAudit::decode(&audit)
-                .is_ok_and(|slot| slot.statements.iter().any(|about| self.their_logs.contains(&about.target().log))),
-            Some(RecordKind::Fetch) => FetchShare::decode(&opening.share).is_ok_and(|it| self.hubs.contains(&it.hub)),
-            Some(RecordKind::Transfer) => TransferShare::decode(&opening.share)
-                .and_then(|share| TransferAudit::open(&audit, &share))
-                .is_ok_and(|record| self.passes_on(&record.items)),
+            Some(RecordKind::Withdraw) => {
+                let Ok(share) = WithdrawShare::decode(&opening.share) else { return Ok(false) };
+                share.target_log.is_none() && self.views.contains(&share.target)
+            }
+            Some(RecordKind::Slot) => {
+                let Ok(slot) = SlotAudit::decode(&audit) else { return Ok(false) };
+                slot.statements.iter().any(|statement| self.their_logs.contains(&statement.target().log))
+            }
+            Some(RecordKind::Fetch) => {
+                FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
+            }
+            Some(RecordKind::Transfer) => {
+                let Ok(share) = TransferShare::decode(&opening.share) else { return Ok(false) };
+                TransferAudit::open(&audit, &share).is_ok_and(|record| self.passes_on(&record.items))
+            }
             _ => false,
-        })
+        };
+        Ok(is_included)
     }
 
     /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.
     fn passes_on(&mut self, items: &[TransferItem]) -> bool {
-        let mut is_theirs = false;
+        let mut is_included = false;
         for item in items {
             match item {
-                TransferItem::Object(view) if view.origin.is_some_and(|it| self.their_logs.contains(&it.log)) => {
+                TransferItem::Object(view)
+                    if view.origin.is_some_and(|origin| self.their_logs.contains(&origin.log)) =>
+                {
                     self.transferred.insert(view.uuid);
-                    is_theirs = true;
+                    is_included = true;
                 }
                 TransferItem::Object(_) => {}
-                TransferItem::Withdrawal(withdrawal) => is_theirs |= self.transferred.contains(&withdrawal.uuid),
+                TransferItem::Withdrawal(withdrawal) => is_included |= self.transferred.contains(&withdrawal.uuid),
             }
         }
-        is_theirs
+        is_included
     }
 
     fn gets_something(&self, table: &ReleaseAudit) -> bool {

@@ -38,7 +38,7 @@ use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::Store;
 use cresset_provenance::export::{
-    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection,
+    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
 };
 
 use self::confirmation::ConfirmationSnapshot;
@@ -63,6 +63,13 @@ struct ValidatedExport {
     own: LogId,
 }
 
+impl ValidatedExport {
+    /// Whether no period or hub limits the private records that are exported.
+    fn is_unfiltered(&self) -> bool {
+        self.period.is_unbounded() && self.hubs.is_empty()
+    }
+}
+
 pub(crate) fn routes(service: AuditExportService) -> Router {
     Router::new().route("/v1/export", post(export)).with_state(service)
 }
@@ -75,13 +82,19 @@ impl AuditExportService {
     /// Writes an audit bundle.
     pub async fn export(&self, request: ExportRequest) -> Result<ExportResponse, ServiceError> {
         let control = self.clone();
-        let asked = request.clone();
-        let resolved = blocking(move || control.resolve(&asked)).await?;
+        let request_copy = request.clone();
+        let resolved = blocking(move || control.resolve(&request_copy)).await?;
+
         // Skip the wait if the export will fail anyway because its directory is not empty.
         let is_occupied = std::fs::read_dir(&resolved.path).is_ok_and(|mut entries| entries.next().is_some());
-        if let Some(seconds) = request.wait_s.filter(|_| resolved.own == self.lifecycle.log.id && !is_occupied) {
+        let is_current_log = resolved.own == self.lifecycle.log.id;
+        if is_current_log
+            && !is_occupied
+            && let Some(seconds) = request.wait_s
+        {
             wait::until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds)).await?;
         }
+
         let control = self.clone();
         blocking(move || control.write(request, resolved)).await
     }
@@ -102,87 +115,130 @@ impl AuditExportService {
         Ok(ValidatedExport { path, period, hubs, own })
     }
 
-    fn write(&self, request: ExportRequest, resolved: ValidatedExport) -> Result<ExportResponse, ServiceError> {
-        let store = &self.store;
+    /// Writes an audit bundle: the logs, the selected private records, and then the files that the manifest does
+    /// not list. Blocks the thread.
+    fn write(&self, request: ExportRequest, export: ValidatedExport) -> Result<ExportResponse, ServiceError> {
         let log = &self.lifecycle.log;
-        let ValidatedExport { path, period, hubs, own } = resolved;
-        let destination = destination(&path, request.archive)?;
+        let destination = destination(&export.path, request.archive)?;
+
         let mut warnings = Vec::new();
-        if !request.archive
-            && path.extension().is_some_and(|ending| ["gz", "tgz", "zip"].iter().any(|other| ending == *other))
-        {
+        if !request.archive && has_compressed_extension(&export.path) {
             warnings.push("this is a directory; for an archive, choose a name that ends in .tar".to_owned());
         }
         if let Err(error) = audit_bundle::log_waiting_statements(&self.lifecycle) {
             warnings.push(format!("the latest receipts are not in the bundle: {error}"));
         }
-        let is_whole = period.is_unbounded() && hubs.is_empty();
-        let scope = self.scope(own, is_whole)?;
-        let mut counterparts = HubRecordFilter::new(store, own, &hubs);
-        let mut released = BTreeSet::new();
-        let selection = RecordSelection {
-            period,
-            filter: &mut |index, leaf, opening| {
-                let is_shown = hubs.is_empty() || counterparts.concerns(index, leaf, opening)?;
-                if is_shown && request.titles.is_some() {
-                    released.extend(ReleaseShare::decode(&opening.share).ok().map(|release| release.uuid));
-                }
-                Ok(is_shown)
-            },
-        };
+
+        let scope = self.scope(export.own, export.is_unfiltered())?;
         // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
-        let votes = ConfirmationSnapshot::of(log, &own)?;
-        let mut bundle = store.write_bundle(destination, &scope, selection)?;
-        timestamps::export(store, &mut bundle)?;
-        let size = bundle.logs().iter().find(|listed| listed.own).map(|listed| listed.size.0);
-        let confirmation = size.map(|size| votes.extent(size, period.until)).transpose()?;
-        let titles = request.titles.map(|wanted| self.titles(&released, wanted)).transpose()?;
-        if let Some(file) = &titles {
+        let confirmations = ConfirmationSnapshot::of(log, &export.own)?;
+        let (mut bundle, released) = self.write_records(destination, &scope, &request, &export)?;
+        timestamps::export(&self.store, &mut bundle)?;
+
+        let confirmation = match bundle.logs().iter().find(|listed| listed.own) {
+            Some(own_log) => Some(confirmations.extent(own_log.size.0, export.period.until)?),
+            None => None,
+        };
+
+        let mut title_count = None;
+        if let Some(selection) = request.titles {
+            let file = self.titles(&released, selection)?;
             bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
             if file.is_full {
                 warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
             }
+            title_count = Some(file.count);
         }
 
         // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
         let mut signed = false;
-        let partners = partners::files(&self.lifecycle, &self.catalog)?;
-        if !request.archive && is_whole && !partners.is_empty() {
+        let partner_files = partners::files(&self.lifecycle, &self.catalog)?;
+        if request.archive || !export.is_unfiltered() {
+            for (path, chain) in &partner_files {
+                bundle.add_unlisted(path, chain)?;
+            }
+            signed = self.try_sign_bundle(&mut bundle, &export, scope.created, &mut warnings)?;
+        } else if !partner_files.is_empty() {
             warnings.push(partners::LEFT_OUT.to_owned());
         }
-        if request.archive || !is_whole {
-            partners.iter().try_for_each(|(path, chain)| bundle.add_unlisted(path, chain))?;
-            let ids = hubs.iter().map(|hub| hub.id).collect();
-            let statement = ExportStatement { manifest: bundle.digest(), log: log.id, period, hubs: ids };
-            // Signing is optional: an audit matters most when the token is lost or the hub has left, and the logs are signed
-            // anyway.
-            match audit_bundle::sign(&self.lifecycle, &statement, scope.created) {
-                Ok(signature) => {
-                    bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
-                    signed = true;
-                }
-                Err(error) => warnings.push(format!("the bundle is not signed: {error}")),
-            }
-        }
+
         if request.archive {
-            let file_name = &path.file_name().unwrap_or_default().to_string_lossy();
             let readme = BundleReadme {
-                file_name,
+                file_name: &export.path.file_name().unwrap_or_default().to_string_lossy(),
                 exporter: log.origin.domain(),
                 created: scope.created,
-                period,
-                hubs: &hubs,
+                period: export.period,
+                hubs: &export.hubs,
                 is_signed: signed,
                 confirmation: confirmation.as_ref(),
                 titles: request.titles,
             };
             bundle.add_unlisted(readme::PATH, readme.text().as_bytes())?;
         }
+
         let manifest = bundle.finish()?;
         let files = manifest.files.len() as u64;
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
-        let titles = titles.map(|file| file.count);
-        Ok(ExportResponse { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
+        let directory = request.directory;
+        Ok(ExportResponse { directory, files, leaves, signed, warnings, confirmation, titles: title_count })
+    }
+
+    /// Begins a bundle with the logs and the selected private records. If the request asks for titles, also returns the
+    /// objects whose releases those records show.
+    fn write_records(
+        &self,
+        destination: BundleDestination<'_>,
+        scope: &BundleScope,
+        request: &ExportRequest,
+        export: &ValidatedExport,
+    ) -> Result<(UnfinishedBundle, BTreeSet<ObjectUuid>), ServiceError> {
+        let mut hub_filter = HubRecordFilter::new(&self.store, export.own, &export.hubs);
+        let mut released = BTreeSet::new();
+        let selection = RecordSelection {
+            period: export.period,
+            filter: &mut |index, leaf, opening| {
+                let is_included = export.hubs.is_empty() || hub_filter.concerns(index, leaf, opening)?;
+                if is_included
+                    && request.titles.is_some()
+                    && let Ok(release) = ReleaseShare::decode(&opening.share)
+                {
+                    released.insert(release.uuid);
+                }
+                Ok(is_included)
+            },
+        };
+
+        let bundle = self.store.write_bundle(destination, scope, selection)?;
+        Ok((bundle, released))
+    }
+
+    /// Adds this hub's signature to the bundle, or else a warning to `warnings`. Returns whether it is signed.
+    ///
+    /// Signing is optional: an audit matters most when the token is lost or the hub has left, and the logs are signed anyway.
+    fn try_sign_bundle(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        export: &ValidatedExport,
+        created: UnixSeconds,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool, ServiceError> {
+        let statement = ExportStatement {
+            manifest: bundle.digest(),
+            log: self.lifecycle.log.id,
+            period: export.period,
+            hubs: export.hubs.iter().map(|hub| hub.id).collect(),
+        };
+
+        match audit_bundle::sign(&self.lifecycle, &statement, created) {
+            Ok(signature) => {
+                bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
+                Ok(true)
+            }
+            Err(error) => {
+                warnings.push(format!("the bundle is not signed: {error}"));
+                Ok(false)
+            }
+        }
     }
 
     /// Reads the objects' titles through a temporary cache, so that no title stays in memory after its object is erased.
@@ -238,4 +294,8 @@ fn destination(path: &Path, is_archive: bool) -> Result<BundleDestination<'_>, S
         return Err(ServiceError::usage(format!("`{}` exists already", path.display())).hint("choose another name"));
     }
     Ok(if is_archive { BundleDestination::Archive(path) } else { BundleDestination::Directory(path) })
+}
+
+fn has_compressed_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "gz" || extension == "tgz" || extension == "zip")
 }

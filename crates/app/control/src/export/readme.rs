@@ -22,15 +22,18 @@ pub(super) struct BundleReadme<'r> {
 }
 
 impl BundleReadme<'_> {
+    /// Renders the README: what the bundle holds, and the commands that verify it.
     pub(super) fn text(&self) -> String {
         let Self { file_name, exporter, .. } = self;
-        let ends = [("since", self.period.since), ("until", self.period.until)];
-        let ends = ends.into_iter().filter_map(|(flag, end)| Some((flag, time(end?.0))));
-        let scope: Vec<_> = ends.chain(self.hubs.iter().map(|hub| ("concerning", hub.domain.clone()))).collect();
-        let words: Vec<String> = scope.iter().map(|(flag, value)| format!("{flag} {value}")).collect();
-        let records = if words.is_empty() { "all".to_owned() } else { format!("only those {}", words.join(", ")) };
-        let flags: String = scope.iter().map(|(flag, value)| format!(" --{flag} {value}")).collect();
+
+        let filters = self.list_filters();
+        let phrases: Vec<String> = filters.iter().map(|(flag, value)| format!("{flag} {value}")).collect();
+        let records = if phrases.is_empty() { "all".to_owned() } else { format!("only those {}", phrases.join(", ")) };
+
+        // The suggested commands repeat the export's filters, and quote the file name for a shell.
+        let flags: String = filters.iter().map(|(flag, value)| format!(" --{flag} {value}")).collect();
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
+
         let content = match self.titles {
             None => "It holds no event content.",
             Some(TitleSelection::WithoutRed) => {
@@ -41,6 +44,7 @@ impl BundleReadme<'_> {
             }
         };
         let confirmation = self.confirmation.map(LogConfirmation::explanation).unwrap_or_default().join("\n");
+
         format!(
             "Cresset audit bundle
 
@@ -67,5 +71,18 @@ questions. This README is not signed; rely on what cresset-audit prints.
             created = time(self.created.0),
             signed = if self.is_signed { "signed" } else { "NOT signed" },
         )
+    }
+
+    /// The filters of the export, as names and values of `cresset-audit` options.
+    fn list_filters(&self) -> Vec<(&'static str, String)> {
+        let mut filters = Vec::new();
+        if let Some(since) = self.period.since {
+            filters.push(("since", time(since.0)));
+        }
+        if let Some(until) = self.period.until {
+            filters.push(("until", time(until.0)));
+        }
+        filters.extend(self.hubs.iter().map(|hub| ("concerning", hub.domain.clone())));
+        filters
     }
 }

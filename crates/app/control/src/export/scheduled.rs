@@ -86,29 +86,39 @@ impl ScheduledExport {
         Self { service, config, position_file: data_dir.join(POSITION_FILE), handle, has_started: false }
     }
 
+    /// Writes a signed bundle with up to `leaves_max` new leaves of each log, and records how far the export has
+    /// come.
     pub(super) fn export_next(&self, leaves_max: u64) -> Result<StepProgress, ServiceError> {
         let lifecycle = &self.service.lifecycle;
         let directory = &self.config.directory;
         let prefix = format!("{}_", lifecycle.log.origin.domain());
-        let used = self.delete_expired(&prefix).map_err(|error| cannot_write(directory, &error))?;
-        if used >> 20 >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
-            let error =
-                ServiceError::usage(format!("the bundles in `{}` take {} MiB", directory.display(), used >> 20));
+
+        let used_bytes = self.delete_expired(&prefix).map_err(|error| cannot_write(directory, &error))?;
+        let used_mib = used_bytes >> 20;
+        if used_mib >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
+            let error = ServiceError::usage(format!("the bundles in `{}` take {used_mib} MiB", directory.display()));
             return Err(error.hint("delete those that the auditor has, or raise `max_mib`; the export then continues"));
         }
-        let stored =
-            fs::read(&self.position_file).ok().and_then(|bytes| serde_json::from_slice::<ExportPosition>(&bytes).ok());
-        let before = stored.filter(|stored| stored.directory == *directory).unwrap_or_default();
-        let sizes = before.sizes.iter().filter_map(|(log, size)| Some((LogId::from_hex(log).ok()?, *size)));
-        let mut sizes: BTreeMap<LogId, u64> = sizes.collect();
 
+        let previous = self.load_position().unwrap_or_default();
+        let mut sizes = BTreeMap::new();
+        for (log, size) in &previous.sizes {
+            if let Ok(log) = LogId::from_hex(log) {
+                sizes.insert(log, *size);
+            }
+        }
+
+        // The auditor has the older rosters from earlier bundles.
         let mut scope = self.service.scope(lifecycle.log.id, false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
-        scope.rosters.retain(|(version, _)| version.0 >= before.roster.min(roster));
+        scope.rosters.retain(|(version, _)| version.0 >= previous.roster.min(roster));
         scope.suspensions.clear();
-        let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, before.bundles));
+
+        // Writing advances `sizes` past the leaves that the bundle holds.
+        let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, previous.bundles));
         let mut bundle =
             self.service.store.write_increment(BundleDestination::Archive(&path), &scope, &mut sizes, leaves_max)?;
+
         let statement =
             ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
         let signature = audit_bundle::sign(lifecycle, &statement, scope.created).map_err(|error| {
@@ -118,10 +128,17 @@ impl ScheduledExport {
         let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
 
         let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
-        let after =
-            ExportPosition { directory: directory.clone(), bundles: before.bundles.saturating_add(1), roster, sizes };
-        self.save(&after).map_err(|error| cannot_write(&self.position_file, &error))?;
+        let position =
+            ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
+        self.save(&position).map_err(|error| cannot_write(&self.position_file, &error))?;
         Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
+    }
+
+    /// Reads what has been exported. `None` if the file is unreadable, or describes another directory.
+    fn load_position(&self) -> Option<ExportPosition> {
+        let bytes = fs::read(&self.position_file).ok()?;
+        let position: ExportPosition = serde_json::from_slice(&bytes).ok()?;
+        if position.directory == self.config.directory { Some(position) } else { None }
     }
 
     fn save(&self, position: &ExportPosition) -> io::Result<()> {
@@ -159,7 +176,7 @@ fn creation_time(name: &str, prefix: &str) -> Option<u64> {
     let (time, number) = stem.split_once('_')?;
     let is_ours =
         time.len() >= 10 && number.parse::<u64>().is_ok() && (suffix.is_empty() || suffix.ends_with(".partial"));
-    time.parse().ok().filter(|_| is_ours)
+    if is_ours { time.parse().ok() } else { None }
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> ServiceError {

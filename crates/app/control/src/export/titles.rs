@@ -31,20 +31,22 @@ impl TitlesFile {
     pub(super) fn of(
         access: &AccessService,
         objects: &BTreeSet<ObjectUuid>,
-        wanted: TitleSelection,
+        selection: TitleSelection,
     ) -> Result<Self, StoreError> {
-        let client = Client { cleared: wanted == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
+        let client = Client { cleared: selection == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
         let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise);
         let request = Arc::new(());
         let reader = access.reader(internal_principal("export --titles", client), output, Arc::downgrade(&request));
-        let reader = if wanted == TitleSelection::WithRed { reader.with_red() } else { reader };
+        let reader = if selection == TitleSelection::WithRed { reader.with_red() } else { reader };
+
         let mut file = Self::default();
         for object in objects {
             let Some(handle) = reader.current(object)? else { continue };
             let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
-            let Some(title) = reader.describe(&handle, &grant)?.title.filter(|it| !it.is_empty()) else {
+            let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
                 continue;
             };
+
             let title = mark_exercise(title, grant.shows_exercise());
             let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
             if file.text.len() + line.len() > BYTES_MAX {

@@ -31,9 +31,11 @@ pub fn ask(client: &ControlClient, arguments: &ImpactArguments) -> Result<Impact
     Ok(client.get_with("/v1/impact", query)?)
 }
 
+/// Renders what was released to a hub: the totals by marking, the newest releases, and what the list may lack.
 fn text(answer: &ImpactResponse) -> String {
     let name = format!("{} {}", answer.country, answer.domain);
     let since = time(answer.since);
+
     let text = if answer.releases.is_empty() {
         format!("No release to {name} since {since} is on record here.\n")
     } else {
@@ -41,12 +43,14 @@ fn text(answer: &ImpactResponse) -> String {
         for class in &answer.classes {
             classes.row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
         }
+
         let mut releases = Table::headed(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
-        for one in answer.releases.iter().rev().take(RELEASES_SHOWN) {
-            let version = one.version.to_string();
-            let units = one.units.to_string();
-            releases.row([&time(one.at), &one.uuid, &version, &units, &one.tlp, &one.personal]);
+        for release in answer.releases.iter().rev().take(RELEASES_SHOWN) {
+            let version = release.version.to_string();
+            let units = release.units.to_string();
+            releases.row([&time(release.at), &release.uuid, &version, &units, &release.tlp, &release.personal]);
         }
+
         format!(
             "This hub released to {name} since {since}:\n{}\nThe newest of {} releases:\n{}",
             classes.render(),
@@ -54,6 +58,7 @@ fn text(answer: &ImpactResponse) -> String {
             releases.render()
         )
     };
+
     format!("{text}{}Ask the other hubs what they released to it.\n", gaps(answer))
 }
 

@@ -26,19 +26,27 @@ pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/impact", get(impact)).with_state(logs)
 }
 
+/// Reports what this hub has released to another since a given time, from the records in every generation of its
+/// log.
 async fn impact(State(logs): State<LogQueryService>, Params(query): Params<ImpactQuery>) -> ApiResult<ImpactResponse> {
     let LogQueryService { log: local, store } = logs;
     let snapshot = local.membership.snapshot();
     let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_text)?.clone();
-    let logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
+    let own_logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
     let since = UnixSeconds(query.since);
-    let id = hub.id;
-    let read = move || {
+    let hub_id = hub.id;
+
+    let (impact, waiting) = blocking(move || {
         let mut impact = ImpactTotals::default();
-        logs.iter().try_for_each(|log| impact.read(&store, log, &id, since))?;
-        Ok((impact, store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
-    };
-    let (impact, waiting) = blocking(read).await?;
+        for log in &own_logs {
+            impact.read(&store, log, &hub_id, since)?;
+        }
+        let waiting = store.queues.deliveries_to(&hub_id, COUNTED_MAX)?.len() as u64;
+        Ok((impact, waiting))
+    })
+    .await?;
+
+    // Reversed, so that the strictest class comes first.
     let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
         tlp: tlp.to_string(),
         personal: personal(role).to_owned(),
@@ -79,18 +87,27 @@ impl ImpactTotals {
             }
             size => size?.0,
         };
+
         for from in (0..size).step_by(ENTRIES_PER_READ) {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
             for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
                 if entry.leaf.kind != LeafKind::Private || entry.leaf.time < since {
                     continue;
                 }
+
                 let opening = store.logs.opening(&log.id, index)?;
-                if opening.as_ref().is_some_and(|one| RecordKind::of_share(&one.share) != Some(RecordKind::Release)) {
+                if let Some(opening) = &opening
+                    && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
+                {
                     continue;
                 }
-                let audit = store.logs.audit_part(&log.id, index)?.filter(|_| opening.is_some());
-                match audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()) {
+
+                // A release is readable only with both its opening and its audit part.
+                let table = match store.logs.audit_part(&log.id, index)? {
+                    Some(part) if opening.is_some() => ReleaseAudit::from_bytes(&part.audit).ok(),
+                    _ => None,
+                };
+                match table {
                     Some(table) => self.count(&table, hub, entry.leaf.time, &log.origin, index),
                     None => self.unreadable += 1,
                 }
@@ -99,33 +116,41 @@ impl ImpactTotals {
         Ok(())
     }
 
+    /// Adds the units that one release gave to `hub` to the totals. A release that gave it nothing is not listed.
     fn count(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
         let released = table.released_classes(recipient);
-        let mut classes: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
+
+        let mut units_by_class: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
         for class in table.unit_classes().filter(|class| released.contains(class)) {
             if let Some(marking) = usize::try_from(class).ok().and_then(|class| table.classes.get(class)) {
-                *classes.entry((marking.tlp, marking.identifier_role)).or_default() += 1;
+                *units_by_class.entry((marking.tlp, marking.identifier_role)).or_default() += 1;
             }
         }
-        let strictest = (classes.keys().map(|class| class.0).max(), classes.keys().map(|class| class.1).max());
-        let (Some(tlp), Some(role)) = strictest else { return };
+
+        // The maximum is the strictest.
+        let Some(tlp) = units_by_class.keys().map(|(tlp, _)| *tlp).max() else { return };
+        let Some(role) = units_by_class.keys().map(|(_, role)| *role).max() else { return };
+
         let mut markings: BTreeMap<String, u64> = BTreeMap::new();
-        classes.iter().for_each(|((tlp, _), units)| *markings.entry(tlp.to_string()).or_default() += units);
+        for ((class_tlp, _), units) in &units_by_class {
+            *markings.entry(class_tlp.to_string()).or_default() += units;
+        }
         self.releases.push(ImpactRelease {
             uuid: table.object.hyphenated(),
             version: table.version.0,
             at: time.0,
             origin: origin.to_owned(),
             index: index.0,
-            units: classes.values().sum(),
+            units: units_by_class.values().sum(),
             markings,
             tlp: tlp.to_string(),
             personal: personal(role).to_owned(),
         });
-        for (class, units) in classes {
-            let (all, releases) = self.classes.entry(class).or_default();
-            *all += units;
+
+        for (class, units) in units_by_class {
+            let (total_units, releases) = self.classes.entry(class).or_default();
+            *total_units += units;
             *releases += 1;
         }
     }

@@ -38,10 +38,14 @@ fn hold(text: &str) -> Result<RetainedObject, &'static str> {
 }
 
 pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -> CommandResult {
-    let Some(confirm) = arguments.confirm.as_ref().filter(|_| !arguments.dry_run) else {
-        let answer: LeavingResponse = client.get("/v1/leaving")?;
-        return output.finish(&answer, |answer| plan(answer, &arguments.hold));
+    let confirm = match &arguments.confirm {
+        Some(domain) if !arguments.dry_run => domain,
+        _ => {
+            let answer: LeavingResponse = client.get("/v1/leaving")?;
+            return output.finish(&answer, |answer| plan(answer, &arguments.hold));
+        }
     };
+
     let request = LeavingRequest {
         confirm: confirm.clone(),
         reason: arguments.reason.clone().unwrap_or_default(),
@@ -55,18 +59,18 @@ pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -
 }
 
 /// Sends the request and waits for completion. If interrupted, the hub carries on, and the same command resumes waiting.
-fn follow(client: &ControlClient, order: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
-    let mut answer: LeavingResponse = client.post("/v1/leaving", order)?;
-    let mut said = String::new();
+fn follow(client: &ControlClient, request: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
+    let mut answer: LeavingResponse = client.post("/v1/leaving", request)?;
+    let mut last_progress = String::new();
     while answer.closed.is_none() {
         let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
-        let now = match &answer.trouble {
+        let progress = match &answer.trouble {
             Some(trouble) => format!("waiting: {}", clean(trouble)),
             None => format!("destroying other hubs' data: {left} objects, {} envelopes", answer.envelopes),
         };
-        if now != said {
-            eprintln!("{now}");
-            said = now;
+        if progress != last_progress {
+            eprintln!("{progress}");
+            last_progress = progress;
         }
         std::thread::sleep(LOOK_PERIOD);
         answer = client.get("/v1/leaving")?;
@@ -74,11 +78,18 @@ fn follow(client: &ControlClient, order: &LeavingRequest) -> Result<LeavingRespo
     Ok(answer)
 }
 
+/// Renders what leaving the consortium would destroy and keep or, if it has begun, who requested it.
 fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
-    if let Some(word) = &answer.ordered {
-        let so_far = if answer.closed.is_some() { "has left" } else { "is leaving" };
-        return format!("{} {so_far}, as requested by user {}: {}\n", answer.domain, word.uid, clean(&word.reason));
+    if let Some(decision) = &answer.ordered {
+        let state = if answer.closed.is_some() { "has left" } else { "is leaving" };
+        return format!(
+            "{} {state}, as requested by user {}: {}\n",
+            answer.domain,
+            decision.uid,
+            clean(&decision.reason)
+        );
     }
+
     let mut table = Table::new(2);
     for held in &answer.objects {
         table.row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);
@@ -88,20 +99,25 @@ fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
     table.row([&answer.contacts.to_string(), "contact lists of other hubs"]);
     table.row([&answer.audience_keys.to_string(), "group decryption keys received from other hubs"]);
     table.row([&answer.encryption_keys.to_string(), "of its own keys for decrypting what other hubs send"]);
-    let kept: String = holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect();
-    let nothing = "  nothing: use --hold for objects that you are legally required to keep\n";
-    let kept = if kept.is_empty() { nothing } else { &kept };
+
+    let retained: String = if holds.is_empty() {
+        "  nothing: use --hold for objects that you are legally required to keep\n".to_owned()
+    } else {
+        holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect()
+    };
+
     let waiting = match answer.deliveries {
         0 => String::new(),
-        some => {
+        count => {
             format!(
-                "{some} deliveries of this hub are pending; they are retried until the officers record that it has left.\n"
+                "{count} deliveries of this hub are pending; they are retried until the officers record that it has left.\n"
             )
         }
     };
+
     format!(
         "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
-         legal grounds, and stated:\n{kept}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
+         legal grounds, and stated:\n{retained}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
          and its log at every other hub.\n{waiting}\nTo leave: cresset leave --confirm {domain} --reason TEXT --out FILE\n",
         table.render(),
         domain = answer.domain,

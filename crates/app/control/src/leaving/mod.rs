@@ -57,6 +57,7 @@ async fn leave(State(control): State<DepartureService>, caller: Caller, body: Bo
     if control.log.leaving.is_ordered() {
         return Ok(Json(control.leaving().await?));
     }
+
     let domain = control.log.origin.domain();
     if request.confirm != domain {
         return Err(ServiceError::usage(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into());
@@ -64,6 +65,7 @@ async fn leave(State(control): State<DepartureService>, caller: Caller, body: Bo
     control.can_leave()?;
     let reason = reason_of(request.reason)?;
     let holds = control.legal_holds(request.holds)?;
+
     let order = OperatorDecision { uid, at: control.log.now(), reason };
     control.orders.record(OperatorActionRecord { order: "leave the consortium".to_owned(), by: word(&order) });
     let leaving = LeaveDecision { order, holds };
@@ -110,18 +112,30 @@ impl DepartureService {
         let held =
             blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
                 .await?;
+
         let roster = self.log.membership.snapshot().roster.clone();
-        let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
+        let mut objects = Vec::new();
+        for (id, count) in &held.objects {
+            let hub = roster.hub(id).map_or_else(|| id.to_string(), |hub| hub.domain.clone());
+            objects.push(HubObjectCount { hub, objects: *count });
+        }
+
+        // Legal holds and a closing leaf exist only once an operator has decided to leave.
         let leaving = self.log.leaving.order();
-        let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
-        let holds = holds.map(|hold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() });
-        let objects = held.objects.iter().map(|(hub, objects)| HubObjectCount { hub: name(hub), objects: *objects });
-        let closed = if leaving.is_some() { closed_at(&self.lifecycle)? } else { None };
+        let mut holds = Vec::new();
+        let mut closing_leaf = None;
+        if let Some(decision) = &leaving {
+            for hold in &decision.holds {
+                holds.push(RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() });
+            }
+            closing_leaf = closed_at(&self.lifecycle)?;
+        }
+
         Ok(LeavingResponse {
             domain: self.log.origin.domain().to_owned(),
             ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
-            objects: objects.collect(),
-            holds: holds.collect(),
+            objects,
+            holds,
             envelopes: held.envelopes,
             backups: held.backups,
             contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
@@ -129,7 +143,7 @@ impl DepartureService {
             encryption_keys: self.log.membership.encryption_keys().len() as u64,
             deliveries: self.store.queues.delivery_count(COUNTED_MAX)?,
             trouble: self.log.leaving.trouble(),
-            closed: closed.map(|index| self.closed(index)).transpose()?,
+            closed: closing_leaf.map(|index| self.closed(index)).transpose()?,
         })
     }
 

@@ -25,24 +25,27 @@ async fn list(State(control): State<WithdrawalService>) -> ApiResult<LegalHoldsR
 }
 
 async fn order(State(control): State<WithdrawalService>, caller: Caller, body: Body) -> ApiResult<LegalHoldsResponse> {
-    let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| carry_out(&control, caller, order))?))
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| carry_out(&control, caller, request))?))
 }
 
 fn in_force(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceError> {
     let holds = control.withdrawals.legal_holds()?.into_iter();
-    let holds =
-        holds.map(|it| LegalHoldResponse { object: it.uuid.hyphenated(), ground: it.ground, since: it.since.0 });
+    let holds = holds.map(|hold| LegalHoldResponse {
+        object: hold.uuid.hyphenated(),
+        ground: hold.ground,
+        since: hold.since.0,
+    });
     Ok(LegalHoldsResponse { holds: holds.collect() })
 }
 
 fn carry_out(
     control: &WithdrawalService,
     caller: Caller,
-    order: LegalHoldRequest,
+    request: LegalHoldRequest,
 ) -> Result<LegalHoldsResponse, ServiceError> {
     let uid = caller.person()?;
-    let (order, reason) = match order {
+    let (action, reason) = match request {
         LegalHoldRequest::Add { object, ground } => {
             let hold = control.withdrawals.place_hold(parse_uuid(&object)?, &ground)?;
             (format!("place a legal hold on {}", hold.uuid.hyphenated()), hold.ground)
@@ -53,6 +56,6 @@ fn carry_out(
             (format!("release the legal hold on {}", hold.uuid.hyphenated()), reason)
         }
     };
-    control.orders.note(uid, order, reason);
+    control.orders.note(uid, action, reason);
     in_force(control)
 }

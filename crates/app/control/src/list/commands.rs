@@ -51,6 +51,7 @@ pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) ->
     output.finish(&page, |page| text(page, arguments))
 }
 
+/// Prints the newest objects, and then each change as it happens, until the output is closed.
 fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     let (mut objects, mut after) = match &arguments.cursor {
         Some(cursor) => (Vec::new(), cursor.clone()),
@@ -59,9 +60,12 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
             if page.next.is_some() {
                 eprintln!("Older objects are left out; `cresset list` pages through them.");
             }
+
+            // The page has the newest object first, but the output runs from old to new.
             (page.objects.into_iter().rev().collect(), page.latest)
         }
     };
+
     let mut lines = if output.json { String::new() } else { heading() };
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
     let mut wait_s = 0;
@@ -69,18 +73,25 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
         let page: ListResponse =
             client.get_with(ROUTE, arguments.query().with("after", Some(&after)).with("wait_s", Some(wait_s)))?;
         objects.extend(page.objects);
+
         for object in objects.drain(..) {
-            lines += &match output.json {
-                true => serde_json::to_string(&object).map_err(CommandError::Json)? + "\n",
-                false => row(&object),
-            };
+            if output.json {
+                lines += &serde_json::to_string(&object).map_err(CommandError::Json)?;
+                lines += "\n";
+            } else {
+                lines += &row(&object);
+            }
         }
-        let mut out = io::stdout().lock();
-        if out.write_all(std::mem::take(&mut lines).as_bytes()).and_then(|()| out.flush()).is_err() {
+
+        let mut stdout = io::stdout().lock();
+        if stdout.write_all(lines.as_bytes()).is_err() || stdout.flush().is_err() {
             // The reader closed the pipe, as `head` does.
             return Ok(ExitCode::Ok);
         }
-        (after, wait_s) = (page.next.unwrap_or(page.latest), FOLLOW_WAIT_S);
+
+        lines.clear();
+        after = page.next.unwrap_or(page.latest);
+        wait_s = FOLLOW_WAIT_S;
     }
 }
 

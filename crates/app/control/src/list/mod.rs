@@ -11,7 +11,7 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, Params};
-use cresset_hub::catalog::{Catalog, Change, ChangeKind, CurrentVersion, Cursor, SearchTerm};
+use cresset_hub::catalog::{Catalog, CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
@@ -78,6 +78,8 @@ async fn objects(State(list): State<ObjectListService>, Params(query): Params<Li
 }
 
 impl ObjectListService {
+    /// Returns a page of older objects or, if the query has `after`, of newer changes, for which it waits up to
+    /// `wait_s`.
     async fn page(&self, query: ListQuery) -> Result<ListResponse, ServiceError> {
         let filter = self.filter(&query)?;
         let mut after = match (&query.cursor, &query.after, query.wait_s) {
@@ -92,12 +94,18 @@ impl ObjectListService {
                 ));
             }
         };
+
         let deadline = tokio::time::Instant::now() + Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();
         loop {
             let page = cresset_tasks::block_in_place(|| self.newer(&filter, &mut after))?;
-            let is_over = !page.objects.is_empty() || tokio::time::Instant::now() >= deadline;
-            if is_over || !matches!(tokio::time::timeout_at(deadline, changes.changed()).await, Ok(Ok(()))) {
+            if !page.objects.is_empty() || tokio::time::Instant::now() >= deadline {
+                return Ok(page);
+            }
+
+            // The next change may not pass the filter, so waking up does not end the loop.
+            let has_changed = matches!(tokio::time::timeout_at(deadline, changes.changed()).await, Ok(Ok(())));
+            if !has_changed {
                 return Ok(page);
             }
         }
@@ -107,30 +115,40 @@ impl ObjectListService {
     fn older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
-        let mut tagged = self.tagged(filter)?;
+        // With a tag filter, these are the objects that may have the tag and have not been listed yet.
+        let mut candidates = self.tagged(filter)?;
+
         let mut objects = Vec::new();
-        let mut before = Some(from.unwrap_or(head));
+        let mut position = from.unwrap_or(head);
         let mut next = None;
-        // Stop early once every object with the tag has been seen.
-        while let Some(position) = before.filter(|_| tagged.as_ref().is_none_or(|tagged| !tagged.is_empty())) {
+        'pages: while !candidates.as_ref().is_some_and(BTreeSet::is_empty) {
             let page = self.catalog.feed(position, FEED_PAGE).backwards().next_page()?;
-            before = (page.more && page.next > oldest).then_some(page.next);
             for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored) {
                 let uuid = &change.record.object.uuid;
-                if tagged.as_ref().is_some_and(|tagged| !tagged.contains(uuid)) {
+                if candidates.as_ref().is_some_and(|candidates| !candidates.contains(uuid)) {
                     continue;
                 }
                 let Some(object) = self.listed(filter, change)? else { continue };
+
+                // The first object that does not fit is where the next response begins.
                 if objects.len() == filter.limit {
-                    (before, next) = (None, Some(object.cursor));
-                    break;
+                    next = Some(object.cursor);
+                    break 'pages;
                 }
-                if let Some(tagged) = &mut tagged {
-                    tagged.remove(uuid);
+
+                if let Some(candidates) = &mut candidates {
+                    candidates.remove(uuid);
                 }
                 objects.push(object);
             }
+
+            let has_older = page.more && page.next > oldest;
+            if !has_older {
+                break;
+            }
+            position = page.next;
         }
+
         Ok(ListResponse { objects, next, latest: self.catalog.encode_cursor(head)? })
     }
 
@@ -143,49 +161,73 @@ impl ObjectListService {
             for change in &page.items {
                 objects.extend(self.listed(filter, change)?);
             }
-            (*after, more) = (page.next, page.more);
+            *after = page.next;
+            more = page.more;
         }
         let latest = self.catalog.encode_cursor(*after)?;
         Ok(ListResponse { objects, next: more.then(|| latest.clone()), latest })
     }
 
-    /// Returns `None` if the filter rejects the change, or a later change supersedes it.
+    /// Converts a change in the catalog to a list entry. Returns `None` if the filter rejects the change, or a
+    /// later change supersedes it.
     fn listed(&self, filter: &ObjectListFilter, change: &Change) -> Result<Option<ListedObject>, ServiceError> {
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
-        let is_stored = change.kind == ChangeKind::Stored;
-        let is_wanted = filter.accepts(record, &self.catalog)
-            // An erased object has no label or tags left to filter on, so removals always pass.
-            && (!is_stored || filter.tlps.as_ref().is_none_or(|tlps| tlp.is_some_and(|tlp| tlps.contains(&tlp))));
-        if !is_wanted {
+        if !filter.accepts(record, &self.catalog) {
             return Ok(None);
         }
+
+        // An erased object has no label or tags left to filter on, so removals always pass those filters.
+        let is_stored = change.kind == ChangeKind::Stored;
+        if is_stored && !filter.accepts_tlp(tlp) {
+            return Ok(None);
+        }
+
+        // List the change only if it still describes the object's current state.
         let (change_kind, summary) = match (self.catalog.current(&record.object.uuid)?, change.kind) {
             (CurrentVersion::Live(live), ChangeKind::Stored) if live.object == record.object => {
                 (ObjectChange::Stored, self.catalog.summary(record)?)
             }
-            (CurrentVersion::Withdrawn(gone), ChangeKind::Withdrawn) if gone.object == record.object => {
+            (CurrentVersion::Withdrawn(withdrawn), ChangeKind::Withdrawn) if withdrawn.object == record.object => {
                 (ObjectChange::Withdrawn, None)
             }
-            (CurrentVersion::Withdrawn(gone), ChangeKind::Erased) if gone.object == record.object => {
+            (CurrentVersion::Withdrawn(withdrawn), ChangeKind::Erased) if withdrawn.object == record.object => {
                 (ObjectChange::Erased, None)
             }
             _ => return Ok(None),
         };
-        if let Some(tag) = filter.tag.as_ref().filter(|_| is_stored) {
-            let has_tag = match &summary {
-                Some(summary) if summary.tags.iter().any(|one| one.name.trim().to_lowercase() == *tag) => true,
-                Some(summary) if summary.more_tags => self.is_indexed_under(record, tag)?,
-                _ => false,
-            };
-            if !has_tag {
+
+        if is_stored && let Some(tag) = &filter.tag {
+            let Some(summary) = &summary else { return Ok(None) };
+            if !self.has_tag(record, summary, tag)? {
                 return Ok(None);
             }
         }
+
+        Ok(Some(self.build_entry(change, change_kind, tlp, summary)?))
+    }
+
+    /// Whether an object, or anything in it, has a tag that is given in lower case.
+    fn has_tag(&self, record: &ObjectRecord, summary: &CatalogSummary, wanted: &str) -> Result<bool, ServiceError> {
+        if summary.tags.iter().any(|tag| tag.name.trim().to_lowercase() == wanted) {
+            return Ok(true);
+        }
+        Ok(summary.more_tags && self.is_indexed_under(record, wanted)?)
+    }
+
+    /// Builds the list entry for a change. `summary` is `None` if the object is removed or cannot be read.
+    fn build_entry(
+        &self,
+        change: &Change,
+        change_kind: ObjectChange,
+        tlp: Option<Tlp>,
+        summary: Option<CatalogSummary>,
+    ) -> Result<ListedObject, ServiceError> {
+        let record = &change.record;
         let snapshot = self.membership.snapshot();
         let origin = snapshot.roster.hub(&record.origin);
-        let tags = summary.iter().flat_map(|summary| &summary.tags).filter(|tag| tag.on_container);
-        Ok(Some(ListedObject {
+
+        let mut entry = ListedObject {
             change: change_kind,
             cursor: self.catalog.encode_cursor(change.cursor)?,
             uuid: record.object.uuid.hyphenated(),
@@ -199,11 +241,19 @@ impl ObjectListService {
             media_type: record.format.clone(),
             stored_at: record.stored.0,
             units: record.units,
-            tags: tags.map(|tag| tag.name.clone()).collect(),
-            source: summary.as_ref().map(|summary| summary.source_name.clone()).unwrap_or_default(),
-            exercise: summary.iter().flat_map(|summary| &summary.classes).any(|class| class.exercise),
-            title: summary.map(|summary| summary.title),
-        }))
+            tags: Vec::new(),
+            source: String::new(),
+            exercise: false,
+            title: None,
+        };
+
+        if let Some(summary) = summary {
+            entry.tags = summary.tags.iter().filter(|tag| tag.on_container).map(|tag| tag.name.clone()).collect();
+            entry.exercise = summary.classes.iter().any(|class| class.exercise);
+            entry.source = summary.source_name;
+            entry.title = Some(summary.title);
+        }
+        Ok(entry)
     }
 
     /// The objects that may have the filter's tag; `None` for any.
@@ -295,6 +345,11 @@ impl ObjectListFilter {
                         && catalog.formats.category(&record.format) != FormatCategory::Internal
                 }
             }
+    }
+
+    fn accepts_tlp(&self, tlp: Option<Tlp>) -> bool {
+        let Some(wanted) = &self.tlps else { return true };
+        tlp.is_some_and(|tlp| wanted.contains(&tlp))
     }
 }
 

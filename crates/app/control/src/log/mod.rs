@@ -97,14 +97,16 @@ async fn proof(State(control): State<LogQueryService>, Params(query): Params<Pro
 }
 
 impl LogQueryService {
-    /// Up to `limit` leaves of a log from an index, or its last ones.
+    /// Reads up to `limit` leaves of a log, starting at `from`. Without `from`, reads the last ones.
     pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogEntriesResponse, ServiceError> {
         let record = self.store.logs.log(log)?;
         let frontier = self.store.logs.frontier(log)?;
+
         let size = frontier.size().0;
         let limit = limit.min(LOG_LEAVES_MAX);
         let from = from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
         let to = from.saturating_add(limit).min(size);
+
         let mut leaves = Vec::new();
         for (index, entry) in (from..).zip(self.store.logs.entries(log, from..to)?) {
             leaves.push(LeafResponse {
@@ -116,6 +118,7 @@ impl LogQueryService {
                 summary: self.leaf_summary(log, LeafIndex(index), entry.leaf.kind),
             });
         }
+
         let note = self.store.logs.head(log)?.map(|head| head.note);
         let root = frontier.root().to_string();
         Ok(LogEntriesResponse { origin: record.origin, log_id: log.to_string(), size, root, note, leaves })

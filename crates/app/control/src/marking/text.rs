@@ -85,23 +85,29 @@ pub fn text(answer: &MarkingResponse) -> String {
     answer.documents.iter().map(document).collect::<Vec<_>>().join("\n")
 }
 
+/// Renders a document's own marking, its elements grouped by marking, and its first warnings.
 fn document(document: &DocumentView) -> String {
     let unmarked = "no marking of its own, each member is marked separately";
     let own = document.marking.as_ref().map_or(unmarked, |own| own.words.as_str());
     let mut out = format!("{} {}: {}\n", document.format, clean(&document.name), clean(own));
-    let mut alike: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+
+    let mut names_by_marking: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for element in &document.elements {
-        alike.entry(&element.marking.words).or_default().push(&element.name);
+        names_by_marking.entry(&element.marking.words).or_default().push(&element.name);
     }
+
     let mut table = Table::new(2);
-    for (words, names) in &alike {
-        let is_own = document.marking.as_ref().is_some_and(|own| own.words == *words);
-        let words = if is_own { "the same" } else { *words };
-        table.row([&names.len().to_string(), &format!("{words}: {}", abridged(names, NAMES_MAX))]);
+    for (description, names) in &names_by_marking {
+        let is_own = document.marking.as_ref().is_some_and(|own| own.words == *description);
+        let description = if is_own { "the same" } else { *description };
+        table.row([&names.len().to_string(), &format!("{description}: {}", abridged(names, NAMES_MAX))]);
     }
     out.push_str(&table.render());
+
     let mut warnings = Table::new(2);
-    document.warnings.iter().take(LINES_MAX).for_each(|warning| warnings.row(["!", warning]));
+    for warning in document.warnings.iter().take(LINES_MAX) {
+        warnings.row(["!", warning]);
+    }
     if document.warnings.len() > LINES_MAX {
         warnings.row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
     }
@@ -115,12 +121,13 @@ const NAMES_MAX: usize = 4;
 
 /// Describes a marking in one line, omitting default values.
 fn words(marking: &Marking) -> String {
-    let mut parts = vec![match (marking.held, marking.tlp_is_default) {
-        (Some(reason), _) => format!("{}, held for review: {}", marking.tlp, reason_words(reason)),
-        (None, true) => format!("{} by default, nobody stated a label", marking.tlp),
-        _ => marking.tlp.to_string(),
-    }];
-    parts.push(marking.pap.to_string());
+    let tlp = match marking.held {
+        Some(reason) => format!("{}, held for review: {}", marking.tlp, reason_words(reason)),
+        None if marking.tlp_is_default => format!("{} by default, nobody stated a label", marking.tlp),
+        None => marking.tlp.to_string(),
+    };
+    let mut parts = vec![tlp, marking.pap.to_string()];
+
     match &marking.groups {
         Some(groups) if groups.is_empty() => parts.push("own organisation only".to_owned()),
         Some(groups) => {
@@ -129,18 +136,28 @@ fn words(marking: &Marking) -> String {
         }
         None => {}
     }
-    let role = match marking.identifier_role {
-        None | Some(IdentifierRole::Attacker) => None,
-        Some(IdentifierRole::Unknown) => Some("may identify a person"),
-        Some(IdentifierRole::Bystander) => Some("identifies a bystander"),
-        Some(IdentifierRole::Victim) => Some("identifies a victim"),
-    };
-    parts.extend(role.map(str::to_owned));
-    parts.extend(marking.strip_attribution.then(|| "source not to be named".to_owned()));
-    parts.extend(marking.exercise.then(|| "exercise".to_owned()));
-    parts.extend(marking.not_before.map(|at| format!("not before {}", time(at.0))));
-    parts.extend(marking.destroy_by.map(|at| format!("destroy by {}", time(at.0))));
-    parts.extend(marking.licences.iter().map(|terms| format!("terms: {terms}")));
+
+    match marking.identifier_role {
+        None | Some(IdentifierRole::Attacker) => {}
+        Some(IdentifierRole::Unknown) => parts.push("may identify a person".to_owned()),
+        Some(IdentifierRole::Bystander) => parts.push("identifies a bystander".to_owned()),
+        Some(IdentifierRole::Victim) => parts.push("identifies a victim".to_owned()),
+    }
+
+    if marking.strip_attribution {
+        parts.push("source not to be named".to_owned());
+    }
+    if marking.exercise {
+        parts.push("exercise".to_owned());
+    }
+    if let Some(embargo_end) = marking.not_before {
+        parts.push(format!("not before {}", time(embargo_end.0)));
+    }
+    if let Some(deadline) = marking.destroy_by {
+        parts.push(format!("destroy by {}", time(deadline.0)));
+    }
+    parts.extend(marking.licences.iter().map(|licence| format!("terms: {licence}")));
+
     parts.join(", ")
 }
 

@@ -1,6 +1,6 @@
 //! `cresset show`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
@@ -30,41 +30,55 @@ pub struct ShowArguments {
     pub(crate) convert_to: Option<String>,
 }
 
+/// Prints an object, and writes its proof, content or conversion if asked. The exit code reports a failed inclusion
+/// check.
 pub fn show(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
     let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
     let answer: ObjectResponse = client.get_with(&path, QueryStringBuilder::of("wait_s", arguments.wait))?;
+
     if let Some(file) = &arguments.proof {
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
         files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
+
+    // A leaf that is not signed yet has no inclusion proof, which is no sign of damage.
     let is_intact = answer.included || answer.anchoring.level == AnchoringLevel::Pending;
-    let code = if is_intact { ExitCode::Ok } else { ExitCode::Integrity };
+    let exit_code = if is_intact { ExitCode::Ok } else { ExitCode::Integrity };
+
     if let Some(format) = &arguments.convert_to {
         let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
-        let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
-        let losses: String = conversion.losses.iter().map(|loss| format!("not converted: {}\n", clean(loss))).collect();
-        match &arguments.out {
-            Some(file) => {
-                files::write_private(file, document.as_bytes())?;
-                output.print(&conversion, |_| format!("wrote {}\n{losses}", file.display()));
-            }
-            None => {
-                output.print(&conversion, |_| document);
-                eprint!("{losses}");
-            }
-        }
-        return Ok(code);
+        write_conversion(&conversion, arguments.out.as_deref(), output)?;
+        return Ok(exit_code);
     }
+
     if let Some(path) = &arguments.out {
-        let content = answer.file().map_or_else(|| serde_json::to_vec_pretty(&answer.native), Ok);
-        let content = content.map_err(CommandError::Json)?;
+        let content = match answer.file() {
+            Some(file) => file,
+            None => serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?,
+        };
         if content.is_empty() {
             let hint = "its publisher has not released the content to this hub";
             return Err(CommandError::input(path, "nothing to write: the content is withheld", hint));
         }
         files::write_private(path, &content)?;
     }
+
     output.print(&answer, text::object);
-    Ok(code)
+    Ok(exit_code)
+}
+
+/// Writes a converted object to `file` or to standard output, and reports what the conversion lost.
+fn write_conversion(conversion: &Conversion, file: Option<&Path>, output: Output) -> Result<(), CommandError> {
+    let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
+    let losses: String = conversion.losses.iter().map(|loss| format!("not converted: {}\n", clean(loss))).collect();
+
+    if let Some(file) = file {
+        files::write_private(file, document.as_bytes())?;
+        output.print(conversion, |_| format!("wrote {}\n{losses}", file.display()));
+    } else {
+        output.print(conversion, |_| document);
+        eprint!("{losses}");
+    }
+    Ok(())
 }

@@ -63,7 +63,9 @@ fn bundle(formats: &Formats, view: &VerifiedView) -> ConversionResult {
     let values = values.collect::<Result<Vec<_>, _>>().map_err(|_| RebuildError::Number)?;
     let mut bundle = json!({ "type": "bundle", "id": format!("bundle--{}", uuid::Uuid::new_v4()), "objects": values });
     // In STIX 2.0 the bundle states the version, and not its objects.
-    if let Some(members) = bundle.as_object_mut().filter(|_| versions == BTreeSet::from(["2.0"])) {
+    if versions == BTreeSet::from(["2.0"])
+        && let Some(members) = bundle.as_object_mut()
+    {
         members.insert("spec_version".to_owned(), "2.0".into());
     }
     Ok((!objects.is_empty()).then_some((bundle, losses)))

@@ -57,8 +57,10 @@ impl ObjectQueryService {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
+
+        // Subscribe before the first look-up, so that an object that arrives in between is not missed.
         let mut changes = self.catalog.subscribe();
-        let record = tokio::time::timeout(max_wait, async {
+        let arrival = tokio::time::timeout(max_wait, async {
             loop {
                 match self.newest(&uuid, version) {
                     Err(error) if error.kind == ErrorKind::NotFound && changes.changed().await.is_ok() => {}
@@ -66,15 +68,21 @@ impl ObjectQueryService {
                 }
             }
         });
-        let record = record.await.unwrap_or_else(|_| self.newest(&uuid, version))?;
+        let record = match arrival.await {
+            Ok(outcome) => outcome?,
+            Err(_timeout) => self.newest(&uuid, version)?,
+        };
+
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let native = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
-        let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
+        let document = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
+        let native = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
+
         let inputs = self.catalog.inputs(record.origin, &record.object)?.into_iter();
         let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
         let snapshot = self.log.membership.snapshot();
+
         Ok(ObjectResponse {
             summary: self.summary(&record),
             units,

@@ -12,14 +12,38 @@ const INPUTS_SHOWN_MAX: usize = 64;
 
 /// Renders an object: its metadata, units and original document.
 pub fn object(answer: &ObjectResponse) -> String {
+    let file = answer.file();
+    let facts = render_metadata(answer, file.as_deref());
+
+    let mut units = Table::headed(0, &["unit", "tlp", "what"]);
+    for unit in &answer.units {
+        units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
+    }
+
+    let content = match file.map(String::from_utf8) {
+        None => serde_json::to_string_pretty(&answer.native).unwrap_or_default(),
+        Some(Ok(text)) if text.is_empty() => "The content is withheld.".to_owned(),
+        Some(Ok(text)) if !text.contains('\0') => text.replace('\t', "    "),
+        Some(_) => "A binary file; `--out FILE` saves it.".to_owned(),
+    };
+    // JSON already escapes control characters; `clean` also exposes bidirectional overrides.
+    let lines: Vec<String> = content.lines().map(clean).collect();
+    format!("{facts}\n{}\n{}\n", units.render(), lines.join("\n"))
+}
+
+/// Renders where an object comes from, its place in the log and its sources. `file` is the file that it wraps, if any.
+fn render_metadata(answer: &ObjectResponse, file: Option<&[u8]>) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
-    let publisher = || format!("{} ({})", summary.country, summary.origin);
-    facts.row(["from", &answer.transferred.as_ref().map_or_else(publisher, ToString::to_string)]);
+    match &answer.transferred {
+        Some(origin) => facts.row(["from", &origin.to_string()]),
+        None => facts.row(["from", &format!("{} ({})", summary.country, summary.origin)]),
+    }
     facts.row(["format", &summary.media_type]);
-    let file = answer.file();
-    if let Some(title) = file.as_ref().and(answer.native.get("title").and_then(serde_json::Value::as_str)) {
+    if file.is_some()
+        && let Some(title) = answer.native.get("title").and_then(serde_json::Value::as_str)
+    {
         facts.row(["title", title]);
     }
     facts.row(["strictest", &summary.tlp]);
@@ -27,12 +51,14 @@ pub fn object(answer: &ObjectResponse) -> String {
     for text in queued::describe(&answer.queued) {
         facts.row(["delivery", &format!("NOT DELIVERED: {text}")]);
     }
+
     facts.row(["leaf", &format!("{}, {}", leaf(&summary.leaf), anchoring(&answer.anchoring))]);
     if !answer.anchoring.confirmed_by.is_empty() {
         facts.row(["", "this confirms the log entry, not that they have the object"]);
     }
     let included = if answer.included { "verified just now" } else { "NOT VERIFIED" };
     facts.row(["inclusion", included]);
+
     for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
         let label = if position == 0 { "derived from" } else { "" };
         facts.row([label, &format!("{} version {}", input.uuid, input.version)]);
@@ -40,17 +66,6 @@ pub fn object(answer: &ObjectResponse) -> String {
     if answer.derived_from.len() > INPUTS_SHOWN_MAX {
         facts.row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
     }
-    let mut units = Table::headed(0, &["unit", "tlp", "what"]);
-    for unit in &answer.units {
-        units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
-    }
-    // JSON already escapes control characters; `clean` below also exposes bidirectional overrides.
-    let native = match file.map(String::from_utf8) {
-        None => serde_json::to_string_pretty(&answer.native).unwrap_or_default(),
-        Some(Ok(text)) if text.is_empty() => "The content is withheld.".to_owned(),
-        Some(Ok(text)) if !text.contains('\0') => text.replace('\t', "    "),
-        Some(_) => "A binary file; `--out FILE` saves it.".to_owned(),
-    };
-    let native: Vec<String> = native.lines().map(clean).collect();
-    format!("{}\n{}\n{}\n", facts.render(), units.render(), native.join("\n"))
+
+    facts.render()
 }

@@ -39,19 +39,23 @@ pub struct ReleaseSwitchArguments {
 }
 
 pub fn peer(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
-    let order = match command {
-        PeerCommand::Block(it) => EmergencyStopRequest::Block { hub: it.hub.clone(), reason: it.reason.clone() },
-        PeerCommand::Unblock(it) => EmergencyStopRequest::Unblock { hub: it.hub.clone(), reason: it.reason.clone() },
+    let request = match command {
+        PeerCommand::Block(arguments) => {
+            EmergencyStopRequest::Block { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
+        }
+        PeerCommand::Unblock(arguments) => {
+            EmergencyStopRequest::Unblock { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
+        }
     };
-    output.finish(&client.post("/v1/brake", &order)?, text)
+    output.finish(&client.post("/v1/brake", &request)?, text)
 }
 
 pub fn release(client: &ControlClient, command: &ReleaseCommand, output: Output) -> CommandResult {
-    let order = match command {
+    let request = match command {
         ReleaseCommand::Stop(arguments) => EmergencyStopRequest::Stop { reason: arguments.reason.clone() },
         ReleaseCommand::Start(arguments) => EmergencyStopRequest::Start { reason: arguments.reason.clone() },
     };
-    output.finish(&client.post("/v1/brake", &order)?, text)
+    output.finish(&client.post("/v1/brake", &request)?, text)
 }
 
 pub fn orders(client: &ControlClient, output: Output) -> CommandResult {
@@ -67,12 +71,14 @@ pub fn orders(client: &ControlClient, output: Output) -> CommandResult {
 }
 
 fn text(answer: &EmergencyStopResponse) -> String {
-    let by = |word: &OperatorAttribution| format!("user {} since {}: {}", word.uid, time(word.at), clean(&word.reason));
+    let by = |action: &OperatorAttribution| {
+        format!("user {} since {}: {}", action.uid, time(action.at), clean(&action.reason))
+    };
     let blocked =
         answer.blocked.iter().map(|hub| format!("{} {} is blocked by {}\n", hub.country, hub.domain, by(&hub.by)));
     let mut text: String = blocked.collect();
     match &answer.stopped {
-        Some(word) => text.push_str(&format!("Releases are stopped by {}\n", by(word))),
+        Some(action) => text.push_str(&format!("Releases are stopped by {}\n", by(action))),
         None if answer.blocked.is_empty() => {
             text.push_str("Nothing is stopped: releases are enabled, and no hub is blocked.\n")
         }

@@ -91,15 +91,16 @@ impl PolicyAdminService {
     /// Lists the policy changes, oldest first, without their operators. Blocks the thread.
     pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
         let engine = self.policy.current();
-        let mut known = self.history.lock();
-        let is_current = |(of, changes): &PolicyChangeCache| {
-            Arc::ptr_eq(of, &engine)
+        let mut cache = self.history.lock();
+        let is_current = |(cached_engine, changes): &PolicyChangeCache| {
+            Arc::ptr_eq(cached_engine, &engine)
                 && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
         };
-        if !known.as_ref().is_some_and(is_current) {
-            *known = Some((engine, policy::history::changes(&self.store, &self.log.id)?));
+        if !cache.as_ref().is_some_and(is_current) {
+            *cache = Some((engine, policy::history::changes(&self.store, &self.log.id)?));
         }
-        let changes = known.iter().flat_map(|(_, changes)| changes).map(|change| {
+
+        let changes = cache.iter().flat_map(|(_, changes)| changes).map(|change| {
             let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
             let bundles = names.collect::<Result<_, ServiceError>>()?;
             Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: None })
@@ -115,10 +116,10 @@ impl PolicyAdminService {
     ) -> Result<PolicyResponse, ServiceError> {
         let by = self.word(caller, request.reason)?;
         let control = self.clone();
-        let word = said(&by);
+        let approval = said(&by);
         let proposal =
             NationalPolicyProposal { name: request.name, version: request.version, policies: request.policies };
-        let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
+        let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &approval)?)).await? {
             PolicyChangeOutcome::Done(adopted) => adopted,
             PolicyChangeOutcome::SecondWord(until) => return self.first_word("adopt another policy", by, until),
         };
@@ -134,8 +135,8 @@ impl PolicyAdminService {
     ) -> Result<PolicyResponse, ServiceError> {
         let by = self.word(caller, request.reason)?;
         let control = self.clone();
-        let word = said(&by);
-        let before = match blocking(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
+        let approval = said(&by);
+        let before = match blocking(move || Ok(national::roll_back(&control.policy, &approval)?)).await? {
             PolicyChangeOutcome::Done(before) => before,
             PolicyChangeOutcome::SecondWord(until) => {
                 return self.first_word("go back to the policy before", by, until);

@@ -147,6 +147,7 @@ struct PublishCommandReport {
     files: Vec<FileOutcome>,
 }
 
+/// Validates the files, sends them to the hub in batches, and prints the combined result.
 fn publish(
     client: &ControlClient,
     arguments: &PublishArguments,
@@ -156,44 +157,29 @@ fn publish(
     let mut documents = ValidatedFiles::check(&arguments.file, &arguments.options)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
     let policies = arguments.policy.as_deref().map(PolicySourceText::read).transpose()?;
+
+    // A plan covers exactly one request, so all files must then fit in one batch.
     let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
-    let mut batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
+    let batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
-    let is_only_file = documents.files.len() == 1 && documents.failed.is_empty();
+
     let inputs = inputs::of_arguments(&arguments.derived_from)?;
     if unread::must_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
         documents.hold_unread();
     }
-    let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs };
-    if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
-        // The hub validates only one request atomically, so validate all batches with a dry run first.
-        batches.iter().try_for_each(|batch| sender.send_all(batch.clone(), true).map(drop))?;
-    }
-    let answer = PublishResponse { objects: Vec::new(), plan: None, hold: None };
-    let files = documents.failed.iter().map(FileOutcome::failed).collect();
-    let mut report = PublishCommandReport { answer, further_holds: Vec::new(), files };
-    let mut failure = None;
-    batches.reverse();
-    while let Some(batch) = batches.pop() {
-        let send = if is_all_or_nothing { BatchSender::send_all } else { BatchSender::send };
-        match send(&sender, batch.clone(), arguments.dry_run) {
-            Ok(answer) => report.add(answer, &sender, batch),
-            Err(error) if !is_all_or_nothing && !is_only_file && sender.is_fault_of_a_file(&error) => {
-                // Bisect to find the rejected files, and publish the others.
-                let middle = batch.start + batch.len() / 2;
-                match batch.len() {
-                    1 => report.files.push(FileOutcome::failed(&sender.of_file(batch.start, error))),
-                    _ => batches.extend([middle..batch.end, batch.start..middle]),
-                }
-            }
-            Err(error) if report.answer.objects.is_empty() => return Err(error),
-            // Still report what has already been published.
-            Err(error) => {
-                failure = Some(error);
-                break;
-            }
-        }
-    }
+
+    let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_all_or_nothing };
+    let mut report = PublishCommandReport {
+        answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
+        further_holds: Vec::new(),
+        files: documents.failed.iter().map(FileOutcome::failed).collect(),
+    };
+    let outcome = match sender.send_batches(batches, &mut report) {
+        Err(error) if report.answer.objects.is_empty() => return Err(error),
+        // After a later error, still report what has already been published.
+        outcome => outcome,
+    };
+
     if documents.failed.is_empty() && documents.files.iter().all(|document| document.is_misp()) {
         report.files.clear();
     }
@@ -201,22 +187,29 @@ fn publish(
         let plan = report.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
         files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
-    output.print(&report, |report| {
-        let holds = report.further_holds.iter().map(output::publish::on_hold);
-        std::iter::once(output::publish::with_files(&report.answer, &report.files)).chain(holds).collect()
-    });
-    let has_failed_file = report.files.iter().any(|file| file.error.is_some());
-    let code = match exit_code(&report.answer) {
-        _ if has_failed_file => ExitCode::Failure,
+    output.print(&report, PublishCommandReport::render);
+    outcome?;
+
+    if report.files.iter().any(|file| file.error.is_some()) {
+        return Ok(ExitCode::Failure);
+    }
+    match exit_code(&report.answer) {
         // With `--matchable`, storing the objects without releasing them is a success.
-        ExitCode::NothingReleased if arguments.matchable => progress(&report.answer),
-        code => code,
-    };
-    failure.map_or(Ok(code), Err)
+        ExitCode::NothingReleased if arguments.matchable => Ok(progress(&report.answer)),
+        code => Ok(code),
+    }
 }
 
 impl PublishCommandReport {
+    fn render(&self) -> String {
+        let mut text = output::publish::with_files(&self.answer, &self.files);
+        text.extend(self.further_holds.iter().map(output::publish::on_hold));
+        text
+    }
+
+    /// Merges the hub's response to one batch into the report.
     fn add(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
+        // The response lists the objects in the order of the files.
         let mut objects = answer.objects.iter_mut();
         for document in sender.documents.files.get(batch).unwrap_or_default() {
             let mut uuids = Vec::new();
@@ -227,9 +220,11 @@ impl PublishCommandReport {
                 object.warnings.extend(document.notes.iter().cloned());
                 uuids.push(object.uuid.clone());
             }
-            let layout = document.layout.clone().filter(|_| sender.arguments.dry_run);
+
+            let layout = if sender.arguments.dry_run { document.layout.clone() } else { None };
             self.files.push(FileOutcome::read(&document.path, document.format, uuids, layout));
         }
+
         self.answer.objects.extend(answer.objects);
         self.answer.plan = answer.plan;
         match self.answer.hold {
@@ -247,9 +242,55 @@ struct BatchSender<'a> {
     policies: Option<PolicySourceText>,
     /// The `--derived-from` inputs, which apply to every file.
     inputs: Option<DerivationInputs>,
+    /// Whether one rejected file stops all others.
+    is_all_or_nothing: bool,
 }
 
 impl BatchSender<'_> {
+    /// Sends the batches in order, and adds each response to `report`. A file that the hub rejects is skipped, unless all
+    /// files must be published together. Any other error ends the sending.
+    fn send_batches(
+        &self,
+        mut batches: Vec<Range<usize>>,
+        report: &mut PublishCommandReport,
+    ) -> Result<(), CommandError> {
+        let dry_run = self.arguments.dry_run;
+
+        // The hub validates only one request atomically, so validate all batches with a dry run first.
+        if self.is_all_or_nothing && batches.len() > 1 && !dry_run {
+            for batch in &batches {
+                self.send_all(batch.clone(), true)?;
+            }
+        }
+
+        let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
+        let can_skip_files = !self.is_all_or_nothing && !is_only_file;
+
+        // From here on `batches` is a stack, with the next batch on top.
+        batches.reverse();
+        while let Some(batch) = batches.pop() {
+            let result = if self.is_all_or_nothing {
+                self.send_all(batch.clone(), dry_run)
+            } else {
+                self.send(batch.clone(), dry_run)
+            };
+
+            match result {
+                Ok(answer) => report.add(answer, self, batch),
+                Err(error) if !can_skip_files || !self.is_fault_of_a_file(&error) => return Err(error),
+                Err(error) if batch.len() == 1 => {
+                    report.files.push(FileOutcome::failed(&self.of_file(batch.start, error)))
+                }
+                // Bisect to find the rejected files, and publish the others.
+                Err(_) => {
+                    let middle = batch.start + batch.len() / 2;
+                    batches.extend([middle..batch.end, batch.start..middle]);
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
         let inputs = self.inputs_of(batch.start).map(String::from);
@@ -269,24 +310,31 @@ impl BatchSender<'_> {
 
     /// The source objects that the batch starting with `file` is derived from. A plan file already contains them.
     fn inputs_of(&self, file: usize) -> Option<DerivationInputs> {
-        let own = self.documents.inputs(file).filter(|_| self.plan.is_none());
+        let own = if self.plan.is_none() { self.documents.inputs(file) } else { None };
         inputs::union(self.inputs.iter().chain(own).cloned())
     }
 
     /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
     fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
-        self.send(batch.clone(), dry_run).map_err(|error| {
-            if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
-                return self.of_file(batch.start, error);
+        let error = match self.send(batch.clone(), dry_run) {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+
+        if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
+            return Err(self.of_file(batch.start, error));
+        }
+
+        if batch.len() > 1 && self.is_fault_of_a_file(&error) {
+            for file in batch {
+                let Ok(body) = self.documents.body(Vec::new(), file..file + 1) else { continue };
+                let result = self.try_out(body, self.documents.media_type(file));
+                if let Err(refusal @ CommandError::Client(ClientError::Refused(_))) = result {
+                    return Err(self.of_file(file, refusal));
+                }
             }
-            let mut files = if batch.len() > 1 && self.is_fault_of_a_file(&error) { batch } else { 0..0 };
-            let refusal = |file: usize| {
-                let body = self.documents.body(Vec::new(), file..file + 1).ok()?;
-                let error = self.try_out(body, self.documents.media_type(file)).err()?;
-                matches!(error, CommandError::Client(ClientError::Refused(_))).then(|| self.of_file(file, error))
-            };
-            files.find_map(refusal).unwrap_or(error)
-        })
+        }
+        Err(error)
     }
 
     fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
@@ -295,14 +343,14 @@ impl BatchSender<'_> {
 
     fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
         let is_refusal =
-            matches!(error, CommandError::Client(ClientError::Refused(no)) if no.code == ErrorCode::Refused);
+            matches!(error, CommandError::Client(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Refused);
         is_refusal && self.try_out(PROBE.to_vec(), None).is_ok()
     }
 
     /// Attributes a rejection by the hub to one file.
     fn of_file(&self, file: usize, error: CommandError) -> CommandError {
-        let CommandError::Client(ClientError::Refused(no)) = error else { return error };
-        CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint }
+        let CommandError::Client(ClientError::Refused(refusal)) = error else { return error };
+        CommandError::Input { path: self.documents.path(file).to_owned(), cause: refusal.error, hint: refusal.hint }
     }
 
     fn query(&self, dry_run: bool) -> QueryStringBuilder {
@@ -325,31 +373,64 @@ impl BatchSender<'_> {
 
 /// Adds the file name and the user's options to a command that the hub suggests.
 fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
-    let mut words = Vec::new();
-    let FileOptions { format, title, encoding, feed, pap, .. } = &arguments.options;
-    let given = [("--format", format), ("--title", title), ("--encoding", encoding), ("--feed", feed), ("--pap", pap)];
-    words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
-    words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
-    words.extend(arguments.options.seen.iter().map(|seen| format!("--seen {}", quoted(seen))));
-    if suggested.starts_with("cresset publish ") {
-        words.extend(arguments.unread_text.map(|mode| format!("--unread-text {mode:?}").to_lowercase()));
-        let given = [
-            ("--label", &arguments.label),
-            ("--distribution", &arguments.distribution),
-            ("--group", &arguments.group),
-            ("--to", &arguments.to),
-            ("--destroy-by", &arguments.destroy_by),
-            ("--retention", &arguments.retention),
-        ];
-        let given = given.into_iter().filter(|(option, _)| !suggested.contains(option));
-        words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
-        words.extend(arguments.derived_from.iter().map(|input| format!("--derived-from {}", quoted(input))));
-        words.extend(arguments.only.then(|| "--only".to_owned()));
-        words.extend(arguments.matchable.then(|| "--matchable".to_owned()));
-        words.extend(arguments.options.not_inspected.then(|| "--not-inspected".to_owned()));
+    let FileOptions { format, title, encoding, feed, pap, columns, seen, .. } = &arguments.options;
+    let file_options =
+        [("--format", format), ("--title", title), ("--encoding", encoding), ("--feed", feed), ("--pap", pap)];
+
+    let mut parts = Vec::new();
+    for (option, value) in file_options {
+        if let Some(value) = value {
+            parts.push(format!("{option} {}", quoted(value)));
+        }
     }
-    words.push(quoted(&path.to_string_lossy()));
-    suggested.replacen("FILE", &words.join(" "), 1)
+    parts.extend(columns.iter().map(|column| format!("--column {}", quoted(column))));
+    parts.extend(seen.iter().map(|date| format!("--seen {}", quoted(date))));
+
+    if suggested.starts_with("cresset publish ") {
+        parts.extend(format_publish_options(suggested, arguments));
+    }
+
+    parts.push(quoted(&path.to_string_lossy()));
+    suggested.replacen("FILE", &parts.join(" "), 1)
+}
+
+/// Formats the user's options that a suggested `cresset publish` command must repeat.
+fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
+    let mut options = Vec::new();
+    if let Some(mode) = arguments.unread_text {
+        options.push(format!("--unread-text {mode:?}").to_lowercase());
+    }
+
+    // Where the hub suggests one of these, its value replaces the user's.
+    let replaceable = [
+        ("--label", &arguments.label),
+        ("--distribution", &arguments.distribution),
+        ("--group", &arguments.group),
+        ("--to", &arguments.to),
+        ("--destroy-by", &arguments.destroy_by),
+        ("--retention", &arguments.retention),
+    ];
+    for (option, value) in replaceable {
+        if let Some(value) = value
+            && !suggested.contains(option)
+        {
+            options.push(format!("{option} {}", quoted(value)));
+        }
+    }
+
+    for input in &arguments.derived_from {
+        options.push(format!("--derived-from {}", quoted(input)));
+    }
+    if arguments.only {
+        options.push("--only".to_owned());
+    }
+    if arguments.matchable {
+        options.push("--matchable".to_owned());
+    }
+    if arguments.options.not_inspected {
+        options.push("--not-inspected".to_owned());
+    }
+    options
 }
 
 fn quoted(word: &str) -> String {

@@ -55,8 +55,8 @@ impl HeldPublishService {
         let held = hold::undo(&self.publisher, number)?;
         let answer = hold_answer(&self.publisher, number, &held);
         let objects: Vec<&str> = answer.objects.iter().map(|object| object.uuid.as_str()).take(OBJECTS_NAMED).collect();
-        let order = format!("take back publish {} ({})", request.id, objects.join(", "));
-        self.orders.note(uid, order, reason);
+        let action = format!("take back publish {} ({})", request.id, objects.join(", "));
+        self.orders.note(uid, action, reason);
         Ok(answer)
     }
 

@@ -70,8 +70,8 @@ async fn confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiR
     let withdrawals = &control.withdrawals;
     let objects = block_in_place(|| if dry_run { withdrawals.unconfirmed() } else { withdrawals.confirm_too_wide() })?;
     if !dry_run && !objects.is_empty() {
-        let order = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
-        block_in_place(|| control.orders.note(uid, order, String::new()));
+        let action = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
+        block_in_place(|| control.orders.note(uid, action, String::new()));
     }
     Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
 }

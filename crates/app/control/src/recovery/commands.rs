@@ -23,13 +23,14 @@ pub fn open(client: &ControlClient, request: &GateRequest, output: Output) -> Co
 }
 
 fn gate_text(answer: &GateResponse) -> String {
-    let words = answer.words.iter().map(|word| format!("  user {}: {}\n", word.uid, clean(&word.reason)));
-    let words: String = words.collect();
+    let approvals =
+        answer.words.iter().map(|approval| format!("  user {}: {}\n", approval.uid, clean(&approval.reason)));
+    let approvals: String = approvals.collect();
     match answer.until {
         Some(until) => {
-            format!("Recorded:\n{words}A second user must also run `cresset gate open` before {}.\n", time(until))
+            format!("Recorded:\n{approvals}A second user must also run `cresset gate open` before {}.\n", time(until))
         }
-        None => format!("The gate is open; the hub signs from now on. Recorded:\n{words}"),
+        None => format!("The gate is open; the hub signs from now on. Recorded:\n{approvals}"),
     }
 }
 

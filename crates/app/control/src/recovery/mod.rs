@@ -35,6 +35,7 @@ async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -
     let LogQueryService { log, store } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
+
     let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
     if !can_open || log.writer.status().halted {
         return Err(
@@ -44,15 +45,18 @@ async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -
     if log.writer.status().gate_open {
         return Err(ServiceError::usage("the hub is already signing, so no override is needed").into());
     }
+
     let reason = reason_of(request.reason)?;
-    let word = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let wire =
-        |word: &OperatorApproval| OperatorAttribution { uid: word.uid, reason: word.reason.clone(), at: word.at.0 };
-    let second = wire(&word);
-    let answer = match log.state.operators.say(word) {
-        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![second], until: Some(until.0) },
-        TwoPersonOutcome::Both { first } => GateResponse { open: true, words: vec![wire(&first), second], until: None },
+    let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
+    let current = to_attribution(&approval);
+    let answer = match log.state.operators.say(approval) {
+        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
+        TwoPersonOutcome::Both { first } => {
+            GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
+        }
     };
+
+    // Store the approvals first, so that the gate never opens without a record.
     let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
     store.policies.put_access(&record)?;
     if answer.open {
@@ -60,6 +64,10 @@ async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -
         log.writer.override_gate();
     }
     Ok(Json(answer))
+}
+
+fn to_attribution(approval: &OperatorApproval) -> OperatorAttribution {
+    OperatorAttribution { uid: approval.uid, reason: approval.reason.clone(), at: approval.at.0 }
 }
 
 async fn generation(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<GenerationResponse> {

@@ -45,8 +45,8 @@ pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -
     if keys.contains(&KeyKind::Encryption) && arguments.recovery_out.is_none() {
         return Err(CommandError::RecoveryOutMissing);
     }
-    let order = KeyRenewalRequest { keys, at_once: arguments.at_once };
-    let answer: KeyRenewalResponse = client.post("/v1/renewal", &order)?;
+    let renewal = KeyRenewalRequest { keys, at_once: arguments.at_once };
+    let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;
     // Write the recovery data first, so that no request exists for keys that cannot be recovered.
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
         files::write_hex(path, supplement)?;
@@ -57,7 +57,7 @@ pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -
         let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
         client.upload::<IgnoredAny>("/v1/proposals/renewal", QueryStringBuilder::default(), request)?;
     }
-    output.finish(&answer, |answer| text(answer, &order, arguments))
+    output.finish(&answer, |answer| text(answer, &renewal, arguments))
 }
 
 /// `cresset crl import`.
@@ -77,47 +77,54 @@ pub fn import_list(client: &ControlClient, file: &Path, output: Output) -> Comma
     })
 }
 
-fn text(answer: &KeyRenewalResponse, order: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
+/// Renders which keys a renewal changes, and what the operator must do next.
+fn text(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
     let mut table = Table::new(0);
     let file = arguments.out.as_ref().map(|path| path.display().to_string());
     table.row(["request", file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset proposals`")]);
     table.row(["digest", &answer.digest]);
+
     table.row(["log keys", if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" }]);
     let periods = match answer.encryption_periods.as_slice() {
         [] => "none: the roster already lists keys for a year".to_owned(),
         [first, .., last] => format!("{first} to {last}"),
         [one] => one.to_string(),
     };
-    let wants_periods = order.keys.contains(&KeyKind::Encryption);
-    let periods = if wants_periods { format!("periods {periods}") } else { "stay".to_owned() };
-    table.row(["encryption keys", &periods]);
+    let wants_periods = request.keys.contains(&KeyKind::Encryption);
+    let encryption = if wants_periods { format!("periods {periods}") } else { "stay".to_owned() };
+    table.row(["encryption keys", &encryption]);
     table.row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
     let authentication = if answer.authentication_key { "new; in use as soon as it is listed" } else { "stays" };
     table.row(["authentication key", authentication]);
-    if let Some(path) = arguments.recovery_out.as_ref().filter(|_| answer.supplement.is_some()) {
+
+    // The supplement is the encrypted copy of the new keys.
+    if answer.supplement.is_some()
+        && let Some(path) = &arguments.recovery_out
+    {
         table.row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
     }
-    let has_keys = answer.log_keys || answer.tls_key || answer.authentication_key;
-    if has_keys && answer.supplement.is_some() && arguments.recovery_out.is_none() {
+    let has_new_keys = answer.log_keys || answer.tls_key || answer.authentication_key;
+    if has_new_keys && answer.supplement.is_some() && arguments.recovery_out.is_none() {
         table.row([
             "warning",
             "new ML-DSA keys are on this disk only: run `cresset backup` now, or repeat this with --recovery-out",
         ]);
     }
+
     let finish = "Run `cresset enrol finish` with what they send back; the running hub loads it.";
-    let steps = match (file.is_some(), has_keys || !answer.encryption_periods.is_empty()) {
-        (false, _) => [
+    let changes_roster = has_new_keys || !answer.encryption_periods.is_empty();
+    let [first, second, third] = match file {
+        None => [
             "Tell the officers the digest over a second channel.",
             "They run `cresset-pki continue`. If they have not connected to a hub, repeat this command with --out FILE.",
             "This hub changes its keys when the roster lists them. A new TLS key also waits for its certificate.",
         ],
-        (true, true) => [
+        Some(_) if changes_roster => [
             "Send the request to the officers, and tell them the digest over a second channel.",
             "They list the keys, and the issuing CA issues a certificate (`cresset-pki continue FILE`).",
             finish,
         ],
-        (true, false) => ["Send the request to the issuing CA.", "They run `cresset-pki continue FILE`.", finish],
+        Some(_) => ["Send the request to the issuing CA.", "They run `cresset-pki continue FILE`.", finish],
     };
-    let [first, second, third] = steps;
     format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n", table.render())
 }

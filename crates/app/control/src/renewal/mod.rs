@@ -34,12 +34,12 @@ pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Ro
 async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
     let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
     let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
-    let taken = blocking(work).await?;
+    let imported = blocking(work).await?;
     Ok(Json(RevocationResponse {
-        entries: taken.list.entries.len(),
-        counting: taken.counting,
-        roster: taken.roster.0,
-        next_update: taken.list.next_update.0,
+        entries: imported.list.entries.len(),
+        counting: imported.counting,
+        roster: imported.roster.0,
+        next_update: imported.list.next_update.0,
     }))
 }
 
@@ -50,23 +50,24 @@ async fn welcome(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> 
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
 async fn renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
-    let order: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let wants = |kind: KeyKind| order.keys.contains(&kind);
-    let order = RenewalOptions {
+    let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let wants = |kind: KeyKind| request.keys.contains(&kind);
+    let options = RenewalOptions {
         log: wants(KeyKind::Log),
         encryption: wants(KeyKind::Encryption),
         tls: wants(KeyKind::Tls),
         authentication: wants(KeyKind::Authentication),
-        at_once: order.at_once,
+        at_once: request.at_once,
     };
-    let made = blocking(move || make(&lifecycle, &order).map_err(ServiceError::internal)).await?;
+
+    let prepared = blocking(move || make(&lifecycle, &options).map_err(ServiceError::internal)).await?;
     Ok(Json(KeyRenewalResponse {
-        log_keys: made.log_keys,
-        tls_key: made.tls_key,
-        authentication_key: made.authentication_key,
-        encryption_periods: made.periods.iter().map(|period| period.0).collect(),
-        digest: HEXLOWER.encode(&made.digest),
-        request: HEXLOWER.encode(&made.request),
-        supplement: made.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
+        log_keys: prepared.log_keys,
+        tls_key: prepared.tls_key,
+        authentication_key: prepared.authentication_key,
+        encryption_periods: prepared.periods.iter().map(|period| period.0).collect(),
+        digest: HEXLOWER.encode(&prepared.digest),
+        request: HEXLOWER.encode(&prepared.request),
+        supplement: prepared.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
     }))
 }

@@ -27,86 +27,151 @@ impl ReviewService {
         let reason = reason_of(request.reason.clone())?;
         let options = options(request.label.as_deref(), request.distribution.as_deref())?;
         let answer = answer_of(&request, options)?;
+
         let (number, case) = self.find_case(request.id)?;
-        let ReviewQueueCase::Own(own) = &case else {
-            return Err(ServiceError::usage("that is another hub's object; only its owner can correct it")
-                .hint("use `cresset review release` or `cresset review drop`"));
-        };
-        if options.distribution.is_some() && !own.asks_distribution() {
-            return Err(ServiceError::usage(
-                "--distribution applies only to an operator's own file that is held because of its distribution",
-            )
-            .hint(format!("`cresset review show {}` lists the open questions", request.id)));
-        }
+        let own = require_answerable_case(&case, options, request.id)?;
+
         let native = self.document(number)?;
         let format = self.publisher.format(own.order.media_type.as_deref());
-        let mut markings = MarkingAnswers::default();
-        let AppliedAnswer { corrected: CorrectedDocument { native, at_the_source }, version, remembered } =
-            match &answer {
-                Some(answer) => {
-                    let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
-                    let answered = review::answer(&self.review, format, own, (&native, &parsed), answer)?;
-                    markings = MarkingAnswers::of(&answered.corrected.native, &parsed.warnings);
-                    answered
-                }
-                None => {
-                    let corrected = CorrectedDocument { native, at_the_source: String::new() };
-                    AppliedAnswer { corrected, version: own.version, remembered: None }
-                }
-            };
-        let widen = options.distribution.map(|level| format!("set the event's distribution to {level}"));
-        let changes: Vec<String> =
-            Some(at_the_source).filter(|change| !change.is_empty()).into_iter().chain(widen).collect();
-        let at_the_source = changes.join(" and ");
+        let (applied, markings) = self.apply_answer(format, own, native, answer.as_ref())?;
+        let AppliedAnswer { corrected, version, remembered } = applied;
+        let at_the_source = describe_source_corrections(corrected.at_the_source, options);
+
+        // The answer has already applied the label.
         let without_label = IntakeOptions { label: None, ..options };
-        let (native, order) = self.publisher.take_in(native, without_label, caller.uid, own.order.clone()).await?;
-        let (before, after) = remembered.unzip();
-        after.iter().try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
+        let (native, parameters) =
+            self.publisher.take_in(corrected.native, without_label, caller.uid, own.order.clone()).await?;
+        if let Some((_, new_answers)) = &remembered {
+            new_answers.save(&self.store, &own.uuid)?;
+        }
+
+        // The reviewer may ask for the corrected document instead of a publish.
         if request.document {
             self.record_case(uid, reason, &said(&request), &case);
             let document = String::from_utf8(native).map_err(ServiceError::internal)?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
-        let terms = PublishMode::Order(with_overrides(format, order, own, (&native, version), options, &request, uid)?);
-        let publish =
-            ReleaseRequest { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
+
+        let mode =
+            PublishMode::Order(with_overrides(format, parameters, own, (&native, version), options, &request, uid)?);
+        let release = ReleaseRequest {
+            native: native.into(),
+            terms: mode,
+            publisher: caller.uid,
+            hold_s: None,
+            keep_at_home: false,
+        };
         markings.save(&self.publisher)?;
-        let published = self.publisher.release(publish).await;
-        // Roll back a rejected answer, so that it does not affect the next publish.
-        before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
-        let published = published.or_else(|error| markings.discard(&self.publisher).and(Err(error)))?;
+        let published = match self.publisher.release(release).await {
+            Ok(published) => published,
+            Err(error) => {
+                // Roll back a rejected answer, so that it does not affect the next publish.
+                if let Some((previous_answers, _)) = &remembered {
+                    previous_answers.save(&self.store, &own.uuid)?;
+                }
+                markings.discard(&self.publisher)?;
+                return Err(error);
+            }
+        };
         self.record_case(uid, reason, &said(&request), &case);
+
+        // Other objects may be waiting for an answer about the same markings.
         let publisher = self.publisher.clone();
         let answered = own.uuid;
         let released = cresset_tasks::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
         released.map_err(|_| ServiceError::internal("the publishing task ended unexpectedly"))??;
+
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }
+
+    /// Corrects the document `native` as the reviewer's answer says. Without an answer it stays as it is.
+    fn apply_answer(
+        &self,
+        format: &(dyn Format + Sync),
+        case: &LocalReviewCase,
+        native: Vec<u8>,
+        answer: Option<&ReviewerAnswer>,
+    ) -> Result<(AppliedAnswer, MarkingAnswers), ServiceError> {
+        let Some(answer) = answer else {
+            let corrected = CorrectedDocument { native, at_the_source: String::new() };
+            let unchanged = AppliedAnswer { corrected, version: case.version, remembered: None };
+            return Ok((unchanged, MarkingAnswers::default()));
+        };
+
+        let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
+        let applied = review::answer(&self.review, format, case, (&native, &parsed), answer)?;
+        let markings = MarkingAnswers::of(&applied.corrected.native, &parsed.warnings);
+        Ok((applied, markings))
+    }
+}
+
+/// Refuses an answer about another hub's object, and a distribution that the case does not ask for.
+fn require_answerable_case(
+    case: &ReviewQueueCase,
+    options: IntakeOptions,
+    id: u64,
+) -> Result<&LocalReviewCase, ServiceError> {
+    let ReviewQueueCase::Own(own) = case else {
+        return Err(ServiceError::usage("that is another hub's object; only its owner can correct it")
+            .hint("use `cresset review release` or `cresset review drop`"));
+    };
+    if options.distribution.is_some() && !own.asks_distribution() {
+        return Err(ServiceError::usage(
+            "--distribution applies only to an operator's own file that is held because of its distribution",
+        )
+        .hint(format!("`cresset review show {id}` lists the open questions")));
+    }
+    Ok(own)
+}
+
+/// Says what to change at the document's source, so that its next version is not held again.
+fn describe_source_corrections(correction: String, options: IntakeOptions) -> String {
+    let mut corrections = Vec::new();
+    if !correction.is_empty() {
+        corrections.push(correction);
+    }
+    if let Some(level) = options.distribution {
+        corrections.push(format!("set the event's distribution to {level}"));
+    }
+    corrections.join(" and ")
 }
 
 /// Adds all manual overrides to the release record: those of this answer and those of the original publish.
 fn with_overrides(
     format: &dyn Format,
-    mut order: PublishParameters,
+    mut parameters: PublishParameters,
     case: &LocalReviewCase,
-    (native, least): (&[u8], ObjectVersion),
+    (native, min_version): (&[u8], ObjectVersion),
     options: IntakeOptions,
     request: &ReviewAnswerRequest,
     user: u32,
 ) -> Result<PublishParameters, ServiceError> {
     let events = format.summarise(native).map_err(PublishError::from)?;
-    let version = events.first().and_then(|event| event.timestamp).map_or(least, ObjectVersion).max(least);
-    let amended = order.amendments.entry((case.uuid, version)).or_default();
-    let before = case.overrides.unwrap_or_default();
-    let now = amended.overrides.unwrap_or_default();
-    let label = options.label.or(before.label);
-    let distribution = now.distribution.or(before.distribution);
-    if label.is_some() || distribution.is_some() || request.false_alarm {
-        let stated_version = Some(before.stated_version.unwrap_or(case.version)).filter(|stated| *stated != version);
-        let user = if options == IntakeOptions::default() && !request.false_alarm { before.user } else { Some(user) };
-        amended.overrides = Some(Overrides { label, distribution, stated_version, user });
+    let version = match events.first().and_then(|event| event.timestamp) {
+        Some(timestamp) => ObjectVersion(timestamp).max(min_version),
+        None => min_version,
+    };
+
+    // Where both override the same thing, this answer wins.
+    let amended = parameters.amendments.entry((case.uuid, version)).or_default();
+    let original = case.overrides.unwrap_or_default();
+    let current = amended.overrides.unwrap_or_default();
+    let label = options.label.or(original.label);
+    let distribution = current.distribution.or(original.distribution);
+    if label.is_none() && distribution.is_none() && !request.false_alarm {
+        return Ok(parameters);
     }
-    Ok(order)
+
+    // The version that the source stated is recorded only if another one is published.
+    let source_version = original.stated_version.unwrap_or(case.version);
+    let stated_version = if source_version == version { None } else { Some(source_version) };
+
+    // An answer that overrides nothing leaves the original publisher responsible.
+    let has_new_override = options != IntakeOptions::default() || request.false_alarm;
+    let user = if has_new_override { Some(user) } else { original.user };
+
+    amended.overrides = Some(Overrides { label, distribution, stated_version, user });
+    Ok(parameters)
 }
 
 /// Validates the reviewer's answer: a label, a role or a false alarm. Returns `None` if only the distribution changes.
@@ -130,9 +195,16 @@ fn answer_of(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result<Op
 }
 
 fn said(request: &ReviewAnswerRequest) -> String {
-    let label = request.label.as_ref().map(|label| format!("label {label} for"));
-    let role = request.role.as_ref().map(|role| format!("{role}'s identifiers in"));
-    let distribution = request.distribution.as_ref().map(|name| format!("distribution {name} for"));
-    let false_alarm = request.false_alarm.then(|| "false alarm in".to_owned());
-    Vec::from_iter(label.or(role).or(false_alarm).into_iter().chain(distribution)).join(", and ")
+    let mut parts = Vec::new();
+    if let Some(label) = &request.label {
+        parts.push(format!("label {label} for"));
+    } else if let Some(role) = &request.role {
+        parts.push(format!("{role}'s identifiers in"));
+    } else if request.false_alarm {
+        parts.push("false alarm in".to_owned());
+    }
+    if let Some(name) = &request.distribution {
+        parts.push(format!("distribution {name} for"));
+    }
+    parts.join(", and ")
 }

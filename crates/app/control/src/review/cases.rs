@@ -60,18 +60,19 @@ impl ReviewService {
         Ok(ReviewCaseResponse { summary: self.case_summary(number, &case), units, native, advice })
     }
 
-    /// Releases or drops a case.
-    pub fn decide_case(&self, caller: Caller, order: ReviewDecisionRequest) -> Result<CaseSummary, ServiceError> {
+    /// Releases or drops a review case, and records the operator who decided.
+    pub fn decide_case(&self, caller: Caller, request: ReviewDecisionRequest) -> Result<CaseSummary, ServiceError> {
         let uid = caller.person()?;
-        let (id, reason, ruling) = match order {
+        let (id, reason, decision) = match request {
             ReviewDecisionRequest::Release { id, reason } => (id, reason_of(reason)?, HeldObjectDecision::Admit),
             ReviewDecisionRequest::Drop { id, reason } => (id, reason_of(reason)?, HeldObjectDecision::Drop),
         };
+
         // The lock prevents a concurrent decision, and the arrival of another version of the object.
-        let _turn = self.ingest.intake.lock();
+        let _intake_guard = self.ingest.intake.lock();
         let (number, case) = self.find_case(id)?;
-        match (&case, ruling) {
-            (ReviewQueueCase::Received(received), ruling) => self.rule_on(number, received, ruling)?,
+        match (&case, decision) {
+            (ReviewQueueCase::Received(received), decision) => self.rule_on(number, received, decision)?,
             (ReviewQueueCase::Own(own), HeldObjectDecision::Drop) => {
                 review::settle(&self.review, &own.uuid, own.version)?;
                 self.store.queues.remove(Queue::Review, &[number])?;
@@ -83,8 +84,9 @@ impl ReviewService {
                 .hint(format!("`cresset review show {id}` lists the open questions")));
             }
         }
-        let word = if ruling == HeldObjectDecision::Admit { "release" } else { "drop" };
-        self.record_case(uid, reason, word, &case);
+
+        let verb = if decision == HeldObjectDecision::Admit { "release" } else { "drop" };
+        self.record_case(uid, reason, verb, &case);
         Ok(self.case_summary(number, &case))
     }
 
@@ -131,26 +133,30 @@ impl ReviewService {
         document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
     }
 
+    /// Admits or drops another hub's object that is held for review.
     fn rule_on(
         &self,
         number: QueueNumber,
         case: &ReceivedCase,
-        ruling: HeldObjectDecision,
+        decision: HeldObjectDecision,
     ) -> Result<(), ServiceError> {
-        if ruling == HeldObjectDecision::Admit {
+        if decision == HeldObjectDecision::Admit {
             self.check_release(case)?;
             self.take_sightings(case)?;
         }
+
+        // The receipt tells the object's owner of the outcome, and is stored together with the decision.
         let log = case.object.log;
         let index = case.object.index;
         let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
-        let (outcome, reason) = match ruling {
+        let (outcome, reason) = match decision {
             HeldObjectDecision::Admit => (ReceiptOutcome::Admitted, None),
             HeldObjectDecision::Drop => (ReceiptOutcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
         let statement = codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason });
-        self.store.queues.rule_on(number, &case.object, ruling, &statement)?;
-        if ruling == HeldObjectDecision::Admit {
+        self.store.queues.rule_on(number, &case.object, decision, &statement)?;
+
+        if decision == HeldObjectDecision::Admit {
             self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
         Ok(())
@@ -169,19 +175,22 @@ impl ReviewService {
             return Err(ServiceError::usage(format!("`{}` cannot be released: {}", case.reason.code(), case.words))
                 .hint(format!("{remedy}; `cresset review drop` removes it")));
         }
+
         // Since the object was held, another hub may have published the same UUID, or its owner different content for this version.
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        if let Some((reason, words)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
-            return Err(ServiceError::usage(format!("it cannot be released any more: {words}"))
+        if let Some((reason, cause)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
+            return Err(ServiceError::usage(format!("it cannot be released any more: {cause}"))
                 .hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
         }
+
         // The policy or the sender's status may also have changed, or a date in the marking may have passed.
         let view = self.stored(case)?;
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
-        if let Some(words) = refusal(&self.ingest, record.origin, &leaf, &view) {
-            return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
+        if let Some(cause) = refusal(&self.ingest, record.origin, &leaf, &view) {
+            return Err(ServiceError::usage(format!("the policy in force refuses it: {cause}"))
                 .hint("`cresset review drop` removes it"));
         }
+
         if let Some(fault) = format_error(&self.catalog.formats, &view) {
             return Err(ServiceError::usage(fault).hint("upgrade Cresset on this hub first"));
         }
@@ -205,53 +214,60 @@ impl ReviewService {
         Ok(ReviewCaseDetails { native, units: received_units(schema, view, case.reason.code()), advice })
     }
 
+    /// Builds the entry of a review case in the list: its object, its source, why it is held, and when it is due.
     fn case_summary(&self, number: QueueNumber, case: &ReviewQueueCase) -> CaseSummary {
         let due = review::due(&self.review, case);
         let (uuid, version) = case.object();
-        let (kind, title, source, reason, words, units) = match case {
-            ReviewQueueCase::Received(received) => {
-                let record = self.store.objects.object(&received.object).ok().flatten();
-                let held = record.filter(|record| record.standing != ObjectStatus::Dropped);
-                let snapshot = self.log.membership.snapshot();
-                let owner = snapshot.roster.hub_by_log(&received.object.log).map(|hub| hub.country.to_string());
-                let marking = held.as_ref().and_then(|r| codec::decode::<Marking>(&r.marking, SHARE_BYTES_MAX).ok());
-                let tlp = marking.map(|marking| format!(" ({})", marking.tlp)).unwrap_or_default();
-                (
-                    "received",
-                    held.as_ref().map(|record| record.title.clone()).unwrap_or_default(),
-                    owner.unwrap_or_default(),
-                    received.reason.code().to_owned(),
-                    format!("{}{tlp}", received.words),
-                    held.map_or(0, |record| record.units),
-                )
-            }
-            ReviewQueueCase::Own(own) => {
-                let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
-                let words: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
-                let units = own.units().len() as u64;
-                ("own", own.title.clone(), own.source.clone(), rules.join(", "), words.join("; "), units)
-            }
-        };
-        CaseSummary {
+        let mut summary = CaseSummary {
             id: number.0,
-            kind: kind.to_owned(),
             uuid: uuid.hyphenated(),
             version: version.0,
-            title,
-            source,
-            reason,
-            words,
-            units,
             since: case.since().0,
             due: due.0,
             overdue: due <= self.log.now(),
+            ..CaseSummary::default()
+        };
+
+        match case {
+            ReviewQueueCase::Received(received) => {
+                summary.kind = "received".to_owned();
+                summary.reason = received.reason.code().to_owned();
+                summary.words.clone_from(&received.words);
+
+                // A dropped or unreadable object is listed without its title, size and label.
+                if let Ok(Some(record)) = self.store.objects.object(&received.object)
+                    && record.standing != ObjectStatus::Dropped
+                {
+                    if let Ok(marking) = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX) {
+                        summary.words += &format!(" ({})", marking.tlp);
+                    }
+                    summary.units = record.units;
+                    summary.title = record.title;
+                }
+
+                if let Some(owner) = self.log.membership.snapshot().roster.hub_by_log(&received.object.log) {
+                    summary.source = owner.country.to_string();
+                }
+            }
+            ReviewQueueCase::Own(own) => {
+                let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
+                let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
+
+                summary.kind = "own".to_owned();
+                summary.title.clone_from(&own.title);
+                summary.source.clone_from(&own.source);
+                summary.reason = rules.join(", ");
+                summary.words = descriptions.join("; ");
+                summary.units = own.units().len() as u64;
+            }
         }
+        summary
     }
 
-    pub(crate) fn record_case(&self, uid: u32, reason: String, word: &str, case: &ReviewQueueCase) {
+    pub(crate) fn record_case(&self, uid: u32, reason: String, verb: &str, case: &ReviewQueueCase) {
         let (uuid, version) = case.object();
-        let order = format!("review: {word} {} version {version}", uuid.hyphenated());
-        self.orders.note(uid, order, reason);
+        let action = format!("review: {verb} {} version {version}", uuid.hyphenated());
+        self.orders.note(uid, action, reason);
     }
 }
 
@@ -266,6 +282,7 @@ fn asked_units(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -
     asked.collect()
 }
 
+/// Lists the commands with which a reviewer can resolve case `id`, which holds one of this hub's own objects.
 fn own_advice(
     format: &dyn Format,
     id: u64,
@@ -274,10 +291,9 @@ fn own_advice(
     native: &[u8],
 ) -> Vec<String> {
     let object = &parsed.object;
-    let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
-    let is_unread = |unit: &Unit| unit.marking.held.is_some();
-    let asked = own.units();
-    let any = |what: &dyn Fn(&Unit) -> bool| object.units.numbered(&asked).any(|(_, unit)| what(&unit));
+    let held_units = own.units();
+    let lacks_clear_label = |unit: &Unit| unit.marking.tlp_is_default || unit.marking.held.is_some();
+
     let mut advice = Vec::new();
     if own.asks_distribution() {
         let events = format.summarise(native).unwrap_or_default();
@@ -287,18 +303,21 @@ fn own_advice(
             "`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it"
         ));
     } else if !review::open_signs(parsed).is_empty() {
+        // A sign is text in the document that looks like a restriction.
         let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
         advice.extend(signs.map(ToString::to_string));
         advice.push(format!("`cresset review answer {id} --label COLOUR --reason ...` says which label is meant"));
         advice.push(format!("`cresset review answer {id} --false-alarm --reason ...` says that nothing is restricted"));
-    } else if any(&is_unlabelled) || any(&is_unread) {
+    } else if object.units.numbered(&held_units).any(|(_, unit)| lacks_clear_label(&unit)) {
         advice.push(format!("`cresset review answer {id} --label green --reason ...` sets its label"));
     }
+
     if !own.units_of_unknown_role(object).is_empty() {
         advice.push(format!(
             "`cresset review answer {id} --role attacker --reason ...` says whose identifiers they are; --units 5,7 for some of them"
         ));
     }
+
     advice.push(format!("`cresset review drop {id} --reason ...` leaves them unreleased"));
     advice.push("`cresset held` writes a request to the organisation that made it".to_owned());
     advice

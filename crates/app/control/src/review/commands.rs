@@ -35,19 +35,19 @@ pub struct ReviewAnswerArguments {
 }
 
 pub fn run(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
-    let (order, words) = match command {
+    let (request, consequence) = match command {
         ReviewCommand::List => return output.finish(&client.get("/v1/review")?, text::list),
         ReviewCommand::Show { id } => return output.finish(&client.get(&format!("/v1/review/{id}"))?, text::case),
         ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
-        ReviewCommand::Order(order @ ReviewDecisionRequest::Release { .. }) => {
-            (order, "It is served from now on, and its owner is told.")
+        ReviewCommand::Order(request @ ReviewDecisionRequest::Release { .. }) => {
+            (request, "It is served from now on, and its owner is told.")
         }
-        ReviewCommand::Order(order @ ReviewDecisionRequest::Drop { .. }) => {
-            (order, "It is removed from the review queue.")
+        ReviewCommand::Order(request @ ReviewDecisionRequest::Drop { .. }) => {
+            (request, "It is removed from the review queue.")
         }
     };
-    let case: CaseSummary = client.post("/v1/review", order)?;
-    output.finish(&case, |case| text::decided(case, words))
+    let case: CaseSummary = client.post("/v1/review", request)?;
+    output.finish(&case, |case| text::decided(case, consequence))
 }
 
 pub fn held(client: &ControlClient, output: Output) -> CommandResult {

@@ -54,8 +54,8 @@ async fn show(State(control): State<ReviewService>, Path(id): Path<u64>) -> ApiR
 }
 
 async fn order(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
-    let order = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, order))?))
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, request))?))
 }
 
 async fn answer(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<AnsweredCase> {

@@ -40,16 +40,18 @@ pub(crate) fn case(answer: &ReviewCaseResponse) -> String {
     facts.row(["since", &time(summary.since)]);
     let due = if summary.overdue { format!("{} OVERDUE", time(summary.due)) } else { time(summary.due) };
     facts.row(["due", &due]);
+
     let mut units = Table::headed(0, &["unit", "tlp", "what", "rule", "value"]);
     for one in &answer.units {
         units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.rule, &one.value]);
     }
+
     let advice: String = answer.advice.iter().map(|advice| format!("* {advice}\n")).collect();
     format!("{}\n{}\nWhat you can do\n{advice}", facts.render(), units.render())
 }
 
-pub(crate) fn decided(case: &CaseSummary, words: &str) -> String {
-    format!("{} version {}: {words}\n", clean(&case.uuid), case.version)
+pub(crate) fn decided(case: &CaseSummary, consequence: &str) -> String {
+    format!("{} version {}: {consequence}\n", clean(&case.uuid), case.version)
 }
 
 pub(crate) fn answered(answer: &AnsweredCase) -> String {
@@ -70,6 +72,7 @@ pub fn held(answer: &HeldContentResponse) -> String {
     if answer.sources.is_empty() {
         return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();
     }
+
     let now = jiff::Timestamp::now().as_second().unsigned_abs();
     let mut table = Table::headed(0, &["source", "objects", "units", "oldest", "rule", "why"]);
     for source in &answer.sources {
@@ -77,9 +80,12 @@ pub fn held(answer: &HeldContentResponse) -> String {
         let mut age = span(now.saturating_sub(source.oldest));
         for rule in &source.rules {
             table.row([&name, &rule.objects.to_string(), &rule.units.to_string(), &age, &rule.rule, &rule.words]);
-            (name, age) = (String::new(), String::new());
+            // Only the first row of a source shows these.
+            name.clear();
+            age.clear();
         }
     }
+
     let requests = answer.sources.iter().map(|source| {
         let lines: Vec<String> = source.request.lines().map(clean).collect();
         let name = if source.source.is_empty() { "its source" } else { &source.source };

@@ -12,7 +12,7 @@ pub struct ReviewListResponse {
 }
 
 /// A summary of a review case.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CaseSummary {
     /// The case number.
     pub id: u64,

@@ -39,21 +39,18 @@ pub struct RosterConsentArguments {
     pub(crate) out: PathBuf,
 }
 
+/// Submits this user's approval of a rescue roster. Once two users have approved, writes the proof for the
+/// officers.
 pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
     let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
     let query = QueryStringBuilder::of("digest", Some(&arguments.digest));
     let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
+
     let Some(logged) = &answer.logged else {
-        output.print(&answer, |answer| {
-            format!(
-                "Recorded: user {} agrees to roster version {}.\nA second user must run the same command{}.\n",
-                answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
-                answer.version,
-                answer.until.map(|until| format!(" before {}", time(until))).unwrap_or_default()
-            )
-        });
+        output.print(&answer, render_first_approval);
         return Ok(ExitCode::Pending);
     };
+
     files::write_hex(&arguments.out, &logged.consent)?;
     output.finish(&answer, |answer| {
         format!(
@@ -64,4 +61,13 @@ pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, outpu
             arguments.out.display()
         )
     })
+}
+
+fn render_first_approval(answer: &ConsentResponse) -> String {
+    let users = answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let deadline = answer.until.map(|until| format!(" before {}", time(until))).unwrap_or_default();
+    format!(
+        "Recorded: user {users} agrees to roster version {}.\nA second user must run the same command{deadline}.\n",
+        answer.version
+    )
 }

@@ -11,7 +11,7 @@ use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::records::LeafMaker;
-use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome as Said};
+use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome};
 use cresset_protocol::ids::{Binding, LeafIndex, RosterDigest, RosterVersion};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
@@ -43,35 +43,43 @@ async fn consent(
     let body = read(body, ROSTER_BYTES_MAX).await?;
     let uid = caller.person()?;
     let (version, successor) = check(log, &query.digest, &body)?;
+
     let answer = say(log, uid, version, successor);
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
-    let order = format!("agree to roster version {version} without the old quorum");
-    let record = serde_json::to_vec(&OperatorActionRecord { order, by }).map_err(ServiceError::internal)?;
+    let action = format!("agree to roster version {version} without the old quorum");
+    let record = serde_json::to_vec(&OperatorActionRecord { order: action, by }).map_err(ServiceError::internal)?;
     logs.store.policies.put_access(&record)?;
+
+    // A deadline means that the second approval is still missing.
     if answer.until.is_some() {
         return Ok(Json(answer));
     }
+
     let local = log.clone();
     let index = blocking(move || agree(&local, successor)).await?;
+
+    // Verify the proof before it is handed to the officers.
     let (opening, proof) = logs.proven(index)?;
     let consent = Consent { log: log.id, opening, proof };
-    let before = log.membership.snapshot().roster.clone();
-    consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
+    let current_roster = log.membership.snapshot().roster.clone();
+    consent.agrees_to(&current_roster, &successor, &Verifier).map_err(|error| {
             ServiceError::integrity(error.to_string())
                 .hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
         })?;
+
     let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
     Ok(Json(ConsentResponse { logged: Some(logged), ..answer }))
 }
 
 fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
-    let before = log.membership.snapshot().roster.clone();
-    if !before.is_active(&log.me) {
-        let message = format!("this hub is not active in roster version {}, so it cannot consent", before.version());
+    let current_roster = log.membership.snapshot().roster.clone();
+    if !current_roster.is_active(&log.me) {
+        let message =
+            format!("this hub is not active in roster version {}, so it cannot consent", current_roster.version());
         return Err(ServiceError::usage(message));
     }
-    let body_of = log.membership.check_unsigned(body, log.now());
-    let version = body_of.map_err(ServiceError::integrity)?.version;
+    let proposed = log.membership.check_unsigned(body, log.now());
+    let version = proposed.map_err(ServiceError::integrity)?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {
         return Err(ServiceError::integrity(format!("the version has digest {successor}, not the one given")).hint(
@@ -83,10 +91,10 @@ fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, Ro
 
 /// Records one operator's approval. Both approvals must be for the same roster digest.
 fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentResponse {
-    let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
-    let (users, until) = match log.state.consenting.say(word) {
-        Said::First { until } => (vec![uid], Some(until.0)),
-        Said::Both { first } => (vec![first.uid, uid], None),
+    let approval = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
+    let (users, until) = match log.state.consenting.say(approval) {
+        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
+        TwoPersonOutcome::Both { first } => (vec![first.uid, uid], None),
     };
     ConsentResponse { version: version.0, digest: successor.to_string(), users, until, logged: None }
 }

@@ -14,7 +14,7 @@ use axum::{Json, Router};
 use cresset_api::http::{ApiResult, UploadLimiter, read};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::HubBlockReason;
+use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
 use cresset_policy::PolicyBundle;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
@@ -50,6 +50,7 @@ impl RosterImportService {
         let packet = Packet::from_bytes(bytes).map_err(|_| refuse("the packet is damaged or incomplete"))?;
         let rosters = packet.rosters().ok_or_else(|| refuse("the packet has no signed roster"))?;
         let file = RosterFile::from_bytes(rosters).map_err(ServiceError::integrity)?;
+
         let membership = &self.log.membership;
         let before = membership.snapshot().roster.digest();
         membership.accept(&file.rosters, self.log.now()).map_err(ServiceError::integrity)?;
@@ -57,6 +58,7 @@ impl RosterImportService {
         if snapshot.roster.digest() == before && packet.of_kind(PartKind::PROPOSAL).next().is_some() {
             return Err(refuse("the packet has no new roster, only a proposal that lacks a quorum of signatures"));
         }
+
         let agreed = snapshot.roster.body().policy;
         let mut bundles = packet.of_kind(PartKind::POLICY).filter_map(|bytes| PolicyBundle::from_bytes(bytes).ok());
         Ok(bundles.find(|bundle| Some(bundle.digest()) == agreed))
@@ -66,6 +68,7 @@ impl RosterImportService {
     pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterImportResponse, ServiceError> {
         let membership = &self.log.membership;
         let now = self.log.now();
+
         let mut policy = None;
         if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
             let accepted = membership.accept_suspensions(&[suspension], now);
@@ -73,6 +76,7 @@ impl RosterImportService {
         } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
             policy = Some(self.policies.import_policy(bundle).await?);
         } else if Packet::has_header(&bytes) {
+            // A packet holds rosters, and may hold the policy bundle that they name.
             if let Some(bundle) = self.accept_packet(&bytes)? {
                 policy = Some(self.policies.import_policy(bundle).await?);
             }
@@ -80,18 +84,29 @@ impl RosterImportService {
             let file = RosterFile::from_bytes(&bytes).map_err(ServiceError::integrity)?;
             membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;
         }
+
         let snapshot = membership.snapshot();
-        let suspended = snapshot.barred.iter().filter_map(|(id, bar)| match (snapshot.roster.hub(id)?, bar) {
-            (hub, HubBlockReason::Suspended(body)) => Some(SuspendedHub {
-                country: hub.country.to_string(),
-                domain: hub.domain.clone(),
-                officer: body.role.clone(),
-                reason: body.reason.clone(),
-                until: body.until.0,
-            }),
-            _ => None,
-        });
-        let version = snapshot.roster.version().0;
-        Ok(RosterImportResponse { version, hubs: snapshot.active().len(), suspended: suspended.collect(), policy })
+        Ok(RosterImportResponse {
+            version: snapshot.roster.version().0,
+            hubs: snapshot.active().len(),
+            suspended: list_suspended_hubs(&snapshot),
+            policy,
+        })
     }
+}
+
+fn list_suspended_hubs(snapshot: &MembershipSnapshot) -> Vec<SuspendedHub> {
+    let mut suspended = Vec::new();
+    for (id, reason) in &snapshot.barred {
+        let HubBlockReason::Suspended(suspension) = reason else { continue };
+        let Some(hub) = snapshot.roster.hub(id) else { continue };
+        suspended.push(SuspendedHub {
+            country: hub.country.to_string(),
+            domain: hub.domain.clone(),
+            officer: suspension.role.clone(),
+            reason: suspension.reason.clone(),
+            until: suspension.until.0,
+        });
+    }
+    suspended
 }

@@ -42,8 +42,8 @@ pub(crate) fn routes(listing: BlockListExplainer) -> Router {
 }
 
 async fn explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
-    let order: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| control.explain(order))?))
+    let request: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
+    Ok(Json(cresset_tasks::block_in_place(|| control.explain(request))?))
 }
 
 /// A stored object's indicators, and which of them an account's block lists may include.
@@ -54,46 +54,67 @@ struct ExaminedObject {
     served_without_pap: HashSet<ObjectUuid>,
 }
 
+/// Whether one indicator puts a value into the block lists, and why.
+struct ListingVerdict {
+    listed: bool,
+    /// `None` if policy withholds the indicator.
+    score: Option<u8>,
+    reason: String,
+}
+
 impl BlockListExplainer {
-    /// Explains each value. Blocks the thread.
-    pub fn explain(&self, order: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
-        if order.min_score > SCORE_MAX {
+    /// Explains, for each value and each report of it, whether it is in an account's block lists. Blocks the
+    /// thread.
+    pub fn explain(&self, request: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
+        if request.min_score > SCORE_MAX {
             return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
+
         let system = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
-        let principal = match &order.account {
+        let principal = match &request.account {
             Some(name) => account_named(&self.context, name)?,
             None => internal_principal("search --explain", system),
         };
-        let found = self.search.search(ValueSearchRequest { values: order.values, limit: order.limit })?.values;
+        let found = self.search.search(ValueSearchRequest { values: request.values, limit: request.limit })?.values;
         let guard = self.context.publisher.benign.guard();
-        let request = Arc::new(());
-        let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
-        let reader = self.context.access.reader(principal, output, Arc::downgrade(&request));
-        let detector =
-            IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
 
+        // Read with the same permissions as the account's block lists.
+        let request_lifetime = Arc::new(());
+        let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
+        let reader = self.context.access.reader(principal, output, Arc::downgrade(&request_lifetime));
+        let assessor =
+            IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(request.min_score);
+
+        // Group the values by the objects that hold them, so that each object is opened only once.
         let mut explanations = Vec::new();
         let mut by_object: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
-        for (number, sought) in found.iter().enumerate() {
-            let reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
-            let guard = reason.map(|reason| reason.to_string());
-            let value = sought.value.clone();
-            explanations.push(BlockListExplanation { value, listed: false, guard, reports: Vec::new() });
+        for (index, sought) in found.iter().enumerate() {
+            let benign_reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
+            explanations.push(BlockListExplanation {
+                value: sought.value.clone(),
+                listed: false,
+                guard: benign_reason.map(|reason| reason.to_string()),
+                reports: Vec::new(),
+            });
             for summary in sought.objects.iter().map(|object| &object.summary) {
-                by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(number);
+                by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(index);
             }
         }
-        for ((country, uuid), numbers) in by_object {
+
+        for ((country, uuid), indices) in by_object {
             let Some(object) = self.examine(&reader, uuid)? else { continue };
-            for number in numbers {
-                let Some(explanation) = explanations.get_mut(number) else { continue };
+            for index in indices {
+                let Some(explanation) = explanations.get_mut(index) else { continue };
                 let sought = SearchValue::read(&explanation.value);
-                let itself = parse_value(&explanation.value).ok();
+                let exact_value = parse_value(&explanation.value).ok();
+
                 let matching = object.indicators.iter().flat_map(|indicator| narrowed(indicator, &sought));
                 for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
-                    let (listed, score, reason) = self.verdict(&detector, &object, &value, indicator)?;
-                    explanation.listed |= listed && itself.as_ref().is_some_and(|itself| covers(&value, itself));
+                    let ListingVerdict { listed, score, reason } =
+                        self.verdict(&assessor, &object, &value, indicator)?;
+                    // A listed part of the value, such as one address of a network, does not list all of it.
+                    explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| covers(&value, exact));
+
                     let object = uuid.to_owned();
                     let country = country.to_owned();
                     let value = value.to_string();
@@ -124,37 +145,41 @@ impl BlockListExplainer {
     /// Whether an indicator with one value is listed, its score, and why.
     fn verdict(
         &self,
-        detector: &IndicatorAssessor<'_>,
+        assessor: &IndicatorAssessor<'_>,
         object: &ExaminedObject,
         value: &Observable,
         indicator: Indicator,
-    ) -> Result<(bool, Option<u8>, String), ServiceError> {
+    ) -> Result<ListingVerdict, ServiceError> {
         let uuid = indicator.uuid;
         let tlp = indicator.marking.tlp;
         let pap = indicator.marking.pap;
-        let decision = detector.decide_each(Some(&object.handle), &[indicator])?.pop();
+        let decision = assessor.decide_each(Some(&object.handle), &[indicator])?.pop();
         let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
+
         let is_served = object.served.contains(&uuid);
-        let score = is_served.then_some(decision.score);
-        if decision.is_fit() && is_served {
-            let held = |reason: &str| Ok((false, score, format!("{reason}; see `cresset blocklist status`")));
-            match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
-                ListingStatus::Listed => {}
-                ListingStatus::Waiting(_) => return held("it waits for an operator, because its source grew suddenly"),
-                ListingStatus::Rejected => {
-                    return held("an operator rejected it as part of a sudden growth of its source");
-                }
-            }
+        let score = if is_served { Some(decision.score) } else { None };
+        if !decision.is_fit() {
+            return Ok(ListingVerdict { listed: false, score, reason: decision.to_string() });
         }
-        let withheld = match (decision.is_fit() && !is_served, object.served_without_pap.contains(&uuid)) {
-            (false, _) => return Ok((decision.is_fit(), score, decision.to_string())),
-            (true, true) if pap == Pap::Amber => {
+
+        // The indicator is fit for blocking, but policy or its PAP (permissible actions) may withhold it.
+        if !is_served {
+            let reason = if !object.served_without_pap.contains(&uuid) {
+                format!("policy withholds it ({tlp}) from this account's lists")
+            } else if pap == Pap::Amber {
                 "its PAP is AMBER, as stated or by default; [national.default_pap] sets another default".to_owned()
-            }
-            (true, true) => format!("{pap} does not allow blocking"),
-            (true, false) => format!("policy withholds it ({tlp}) from this account's lists"),
+            } else {
+                format!("{pap} does not allow blocking")
+            };
+            return Ok(ListingVerdict { listed: false, score, reason });
+        }
+
+        let obstacle = match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
+            ListingStatus::Listed => return Ok(ListingVerdict { listed: true, score, reason: decision.to_string() }),
+            ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
+            ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
         };
-        Ok((false, score, withheld))
+        Ok(ListingVerdict { listed: false, score, reason: format!("{obstacle}; see `cresset blocklist status`") })
     }
 }
 

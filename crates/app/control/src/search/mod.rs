@@ -17,10 +17,12 @@ use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_hub::access::{AccessService, ObjectTimes};
 use cresset_hub::catalog::{CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, title};
 use cresset_hub::error::ServiceError;
+use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::policy::PolicyService;
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_interop::observable::{SearchValue, mentioned_in, of_typed_value, values_in};
 use cresset_protocol::object::schema::Schema;
+use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use self::types::{
@@ -56,8 +58,8 @@ async fn many(State(control): RouteState, body: Body) -> ApiResult<SearchRespons
     search(&control, read_json(body, ORDER_BYTES_MAX).await?)
 }
 
-fn search(control: &ValueSearchService, order: ValueSearchRequest) -> ApiResult<SearchResponse> {
-    let found = control.search(order)?;
+fn search(control: &ValueSearchService, request: ValueSearchRequest) -> ApiResult<SearchResponse> {
+    let found = control.search(request)?;
     Ok(Json(SearchResponse { found, unreadable_objects: control.disk.unreadable().objects }))
 }
 
@@ -68,78 +70,120 @@ const UNITS_MAX: usize = 20;
 /// Maximum total size of the objects whose sources are counted.
 const COMPARED_UNITS_MAX: u64 = 20_000;
 
+/// What the content of an object tells about one searched value.
+struct ContentMatch {
+    title: String,
+    exercise: bool,
+    units: Vec<FoundUnit>,
+}
+
 impl ValueSearchService {
     /// Finds the objects whose newest version contains the values.
-    pub fn search(&self, order: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
-        if order.values.len() > VALUES_MAX {
+    pub fn search(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
+        if request.values.len() > VALUES_MAX {
             return Err(ServiceError::usage(format!("too many values: a search accepts at most {VALUES_MAX}")));
         }
-        if order.values.iter().any(|value| value.trim().is_empty()) {
+        if request.values.iter().any(|value| value.trim().is_empty()) {
             return Err(ServiceError::usage("cannot search for an empty value"));
         }
-        cresset_tasks::block_in_place(|| self.look_for(order))
+        cresset_tasks::block_in_place(|| self.look_for(request))
     }
 
-    fn look_for(&self, order: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
-        let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
-        let sought: Vec<SearchValue> = order.values.iter().map(|value| SearchValue::read(value)).collect();
+    /// Finds the newest objects that contain each value, and the hubs that reported it. Blocks the thread.
+    fn look_for(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
+        let limit = request.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
+        let sought: Vec<SearchValue> = request.values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
         let any_of = terms.concat();
+
         let found = self.catalog.find(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
             let mut results = Vec::new();
             for record in records {
-                // An unreadable object must not fail the whole search.
-                let Some(part) = self.catalog.open_matching(&record, &any_of)? else { continue };
-                let schema = self.catalog.formats.schema(&record.format);
-                let is_message = record.format == MESSAGE_MEDIA_TYPE;
-                let title = if is_message { MESSAGE_TITLE.to_owned() } else { title(schema, part.view.units()) };
-                let units = found_units(schema, &part, matcher);
-                let exercise = match part.positions {
-                    Some(_) => self
-                        .catalog
-                        .summary(&record)?
-                        .is_some_and(|whole| whole.classes.iter().any(|class| class.exercise)),
-                    None => part.view.units().markings().any(|marking| marking.exercise),
-                };
-                results.extend(
-                    units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), exercise, units))),
-                );
+                for (value_index, content) in self.match_content(&record, &any_of, matcher)? {
+                    results.push((value_index, (record.clone(), content)));
+                }
             }
             Ok(Some(results))
         })?;
+
         let mut values = Vec::with_capacity(found.len());
         let snapshot = self.objects.log.membership.snapshot();
-        for ((value, sought), ValueMatches { results, more }) in order.values.into_iter().zip(sought).zip(found) {
+        for ((value, sought), ValueMatches { results, more }) in request.values.into_iter().zip(sought).zip(found) {
             let mut objects = Vec::with_capacity(results.len());
-            let mut real = Vec::new();
-            for (record, title, exercise, units) in results {
-                let anchoring = self.objects.logs.anchoring(&record.object.log, record.object.index)?;
-                let summary = self.objects.summary(&record);
-                let hub = Some(record.origin);
-                let imported_from = self.catalog.imported_from(&snapshot, &record)?;
-                let times = ObjectTimes::new(self.catalog.dates(&record)?, record.stored.0);
-                objects.push(FoundObject {
-                    summary,
-                    hub,
-                    imported_from,
-                    title,
-                    exercise,
-                    reported_at: times.reported,
-                    undated: times.is_undated,
-                    observed: times.observed.map(|(first, last)| ObservedPeriod { first, last }),
-                    anchoring,
-                    units,
-                });
-                real.extend((!exercise).then_some(record));
+            let mut non_exercise_records = Vec::new();
+            for (record, content) in results {
+                let object = self.describe_match(&snapshot, &record, content)?;
+                if !object.exercise {
+                    non_exercise_records.push(record);
+                }
+                objects.push(object);
             }
+
             let kind = sought.kind().to_owned();
             let reported_by = reporting_hubs(&objects);
             // Telling copies apart opens whole objects, which a search for many values must avoid.
             let is_compared = terms.len() == 1 && reported_by.len() > 1;
-            let sources = if is_compared { self.sources(real)? } else { None };
+            let sources = if is_compared { self.sources(non_exercise_records)? } else { None };
             values.push(ValueSearchResult { value, kind, objects, reported_by, sources, more });
         }
+
         Ok(ValueSearchResults { values, indexing: self.catalog.is_indexing() })
+    }
+
+    /// Opens an object, and returns a match for each searched value that it contains, with that value's index.
+    fn match_content(
+        &self,
+        record: &ObjectRecord,
+        any_of: &[SearchTerm],
+        matcher: &TermMatcher<'_>,
+    ) -> Result<Vec<(usize, ContentMatch)>, StoreError> {
+        // An unreadable object must not fail the whole search.
+        let Some(part) = self.catalog.open_matching(record, any_of)? else { return Ok(Vec::new()) };
+
+        let schema = self.catalog.formats.schema(&record.format);
+        let is_message = record.format == MESSAGE_MEDIA_TYPE;
+        let title = if is_message { MESSAGE_TITLE.to_owned() } else { title(schema, part.view.units()) };
+        let units_by_value = found_units(schema, &part, matcher);
+
+        let exercise = if part.positions.is_some() {
+            // Only some units were opened, so the summary must answer for the whole object.
+            let summary = self.catalog.summary(record)?;
+            summary.is_some_and(|summary| summary.classes.iter().any(|class| class.exercise))
+        } else {
+            part.view.units().markings().any(|marking| marking.exercise)
+        };
+
+        let mut matches = Vec::new();
+        for (value_index, units) in units_by_value {
+            matches.push((value_index, ContentMatch { title: title.clone(), exercise, units }));
+        }
+        Ok(matches)
+    }
+
+    /// Adds an object's origin, dates and place in the log to a match.
+    fn describe_match(
+        &self,
+        snapshot: &MembershipSnapshot,
+        record: &ObjectRecord,
+        content: ContentMatch,
+    ) -> Result<FoundObject, ServiceError> {
+        let anchoring = self.objects.logs.anchoring(&record.object.log, record.object.index)?;
+        let summary = self.objects.summary(record);
+        let imported_from = self.catalog.imported_from(snapshot, record)?;
+        let times = ObjectTimes::new(self.catalog.dates(record)?, record.stored.0);
+
+        Ok(FoundObject {
+            summary,
+            hub: Some(record.origin),
+            imported_from,
+            title: content.title,
+            exercise: content.exercise,
+            reported_at: times.reported,
+            undated: times.is_undated,
+            observed: times.observed.map(|(first, last)| ObservedPeriod { first, last }),
+            anchoring,
+            units: content.units,
+        })
     }
 
     /// The number of independent sources of some objects; `None` if they are too large to compare.
@@ -167,9 +211,11 @@ fn found_units(schema: &dyn Schema, part: &PartialView, matcher: &TermMatcher<'_
     for (index, unit) in part.view.units().iter().enumerate() {
         let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
         let mut values: Vec<_> = stated.collect();
+
         let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, &unit));
-        mentioned.retain(|one| !values.iter().any(|(stated, _)| stated.contains(one)));
-        values.extend(mentioned.into_iter().map(|one| (BTreeSet::from([one.clone()]), one.to_string())));
+        mentioned.retain(|mention| !values.iter().any(|(stated, _)| stated.contains(mention)));
+        values.extend(mentioned.into_iter().map(|mention| (BTreeSet::from([mention.clone()]), mention.to_string())));
+
         for (observables, value) in values {
             for number in matcher.of_observables(observables) {
                 let units = found.entry(number).or_default();

@@ -50,7 +50,7 @@ pub struct PeerSitesArguments {
 }
 
 pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> CommandResult {
-    let (order, hub, sites, reason) = match command {
+    let (action, hub, sites, reason) = match command {
         SitesCommand::Declare(own) => (SitesAction::Declare, None, &own.sites, &own.reason),
         SitesCommand::Retract(own) => (SitesAction::Retract, None, &own.sites, &own.reason),
         SitesCommand::Refuse(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
@@ -59,7 +59,7 @@ pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> Co
             return output.finish(&client.get_with(ROUTE, QueryStringBuilder::of("hub", hub.as_ref()))?, render);
         }
     };
-    let request = SitesRequest { order, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
+    let request = SitesRequest { order: action, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
     output.finish(&client.post(ROUTE, &request)?, render)
 }
 

@@ -56,28 +56,33 @@ impl DeclaredSites {
 
     /// Applies a request and records the operator who made it. Blocks the thread.
     pub fn change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
-        let SitesRequest { order, hub, sites, reason } = request;
-        let (uid, terms) = terms(caller, reason, None)?;
+        let SitesRequest { order: action, hub, sites, reason } = request;
+        let (uid, options) = terms(caller, reason, None)?;
         let hub = self.find(&hub.unwrap_or_else(|| self.log.me.to_string()))?;
-        let (verb, recipients) = match (order, hub.id == self.log.me) {
-            (SitesAction::Declare, true) => ("declare", Some(self.sites.declare(&sites)?)),
-            (SitesAction::Retract, true) => ("retract", Some(self.sites.retract(&sites)?)),
-            (SitesAction::Refuse, false) => {
-                self.benign.refuse_sites(&hub.id, &sites, &terms)?;
-                ("refuse", None)
+
+        let is_own_hub = hub.id == self.log.me;
+        let (verb, recipients) = match action {
+            SitesAction::Declare | SitesAction::Retract if !is_own_hub => {
+                return Err(ServiceError::usage("a hub declares and retracts only its own sites"));
             }
-            (SitesAction::Accept, false) => {
-                self.benign.accept_sites(&hub.id, &sites)?;
-                ("accept", None)
-            }
-            (_, true) => {
+            SitesAction::Refuse | SitesAction::Accept if is_own_hub => {
                 return Err(ServiceError::usage("only the sites of another hub can be refused or accepted")
                     .hint("`cresset sites retract` removes a site of this hub"));
             }
-            (_, false) => return Err(ServiceError::usage("a hub declares and retracts only its own sites")),
+            SitesAction::Declare => ("declare", Some(self.sites.declare(&sites)?)),
+            SitesAction::Retract => ("retract", Some(self.sites.retract(&sites)?)),
+            SitesAction::Refuse => {
+                self.benign.refuse_sites(&hub.id, &sites, &options)?;
+                ("refuse", None)
+            }
+            SitesAction::Accept => {
+                self.benign.accept_sites(&hub.id, &sites)?;
+                ("accept", None)
+            }
         };
-        let named = if sites.is_empty() { "all".to_owned() } else { abridged(&sites, RECORDED_VALUES_MAX) };
-        self.orders.note(uid, format!("{verb} sites of {}: {named}", hub.domain), terms.reason);
+
+        let site_list = if sites.is_empty() { "all".to_owned() } else { abridged(&sites, RECORDED_VALUES_MAX) };
+        self.orders.note(uid, format!("{verb} sites of {}: {site_list}", hub.domain), options.reason);
         Ok(SitesResponse { hubs: self.list(Some(&hub)), recipients })
     }
 

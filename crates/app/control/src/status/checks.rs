@@ -51,7 +51,11 @@ pub fn connections(peers: &[PeerResponse]) -> Vec<Finding> {
 
 /// Says that an active hub has no full session, and why.
 pub(super) fn absence(peer: &PeerResponse) -> Option<String> {
-    let cause = path(peer).filter(|_| peer.connection != PeerConnectionState::Connected)?;
+    if peer.connection == PeerConnectionState::Connected {
+        return None;
+    }
+
+    let cause = path(peer)?;
     Some(format!("{} {} is not connected: {cause}", peer.country, peer.domain))
 }
 
@@ -78,36 +82,51 @@ fn failed_dial(peer: &PeerResponse) -> Option<String> {
 /// Compares the clocks. One is called wrong only if a majority of the hubs agree on another time.
 pub fn clock(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     const CHECK: &str = "clock";
-    let voters = peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected);
-    let hubs = voters.clone().count() + 1;
-    let offsets: Vec<(&str, i64)> =
-        voters.filter_map(|peer| Some((peer.country.as_str(), offset(peer, now)?))).collect();
-    let agree = |one: i64, other: i64| one.abs_diff(other) <= CLOCK_TOLERANCE_S;
-    let all = || offsets.iter().map(|(_, offset)| *offset).chain([0]);
-    let has_majority = |offset: i64| all().filter(|other| agree(offset, *other)).count() * 2 > hubs;
-    let differing = offsets.iter().filter(|(_, offset)| !agree(*offset, 0));
-    let differing = differing.map(|(hub, offset)| format!("the clock of {hub} is {}", difference(*offset)));
-    let differing = Vec::from_iter(differing).join(", ");
-    if offsets.is_empty() {
-        Finding::ok(CHECK, format!("{}; no other hub to compare with", time(now.0)))
-    } else if differing.is_empty() {
-        Finding::ok(CHECK, format!("{}, agrees with {}", time(now.0), counted(offsets.len(), "other hub")))
-    } else if has_majority(0) {
-        Finding::warn(CHECK, format!("{differing}; this hub agrees with the majority"), CALL)
-    } else if let Some(common) = all().find(|offset| has_majority(*offset)) {
-        let text = format!(
-            "this hub's clock is {}; most other hubs agree with each other",
-            difference(common.saturating_neg())
-        );
-        if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
-            Finding::fail(CHECK, text, SET_CLOCK)
-        } else {
-            Finding::warn(CHECK, text, SET_CLOCK)
+
+    let connected = Vec::from_iter(peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected));
+    let mut offsets = Vec::new();
+    let mut deviations = Vec::new();
+    for peer in &connected {
+        let Some(offset_s) = offset(peer, now) else { continue };
+        offsets.push(offset_s);
+        if offset_s.unsigned_abs() > CLOCK_TOLERANCE_S {
+            deviations.push(format!("the clock of {} is {}", peer.country, difference(offset_s)));
         }
-    } else {
-        let remedy = "check this machine with `timedatectl`, then call the other hub";
-        Finding::warn(CHECK, format!("{differing}; without a majority, either clock may be wrong"), remedy)
     }
+
+    if offsets.is_empty() {
+        return Finding::ok(CHECK, format!("{}; no other hub to compare with", time(now.0)));
+    }
+    if deviations.is_empty() {
+        return Finding::ok(CHECK, format!("{}, agrees with {}", time(now.0), counted(offsets.len(), "other hub")));
+    }
+
+    // This hub votes too. Offsets are measured from its clock, so its own is 0.
+    offsets.push(0);
+    let voters = connected.len() + 1;
+    let deviations = deviations.join(", ");
+    if has_majority(0, &offsets, voters) {
+        return Finding::warn(CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
+    }
+
+    let Some(common) = offsets.iter().find(|&&candidate| has_majority(candidate, &offsets, voters)) else {
+        let remedy = "check this machine with `timedatectl`, then call the other hub";
+        return Finding::warn(CHECK, format!("{deviations}; without a majority, either clock may be wrong"), remedy);
+    };
+
+    let own_offset = difference(common.saturating_neg());
+    let text = format!("this hub's clock is {own_offset}; most other hubs agree with each other");
+    if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
+        Finding::fail(CHECK, text, SET_CLOCK)
+    } else {
+        Finding::warn(CHECK, text, SET_CLOCK)
+    }
+}
+
+/// Whether more than half of the `voters` have a clock offset close to `candidate`.
+fn has_majority(candidate: i64, offsets: &[i64], voters: usize) -> bool {
+    let agreeing = offsets.iter().filter(|other| other.abs_diff(candidate) <= CLOCK_TOLERANCE_S).count();
+    agreeing * 2 > voters
 }
 
 /// Hubs before 0.4.0 do not tell their time, but a checkpoint from the future shows that their clock is ahead.

@@ -18,11 +18,13 @@ pub fn stored(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds)
     let mut all = vec![Deadline::of_roster(roster.body())];
     all.extend(own.into_iter().flat_map(Deadline::of_hub));
     all.extend(revocation::next_update(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
+
     let Ok(files) = home.certificates() else { return all };
     // After a replacement of the root, the hub's file has the old certificates until its next renewal.
     let replaced = chain.ca_certificates().filter(|current| current.root != files.root);
     let root = replaced.map_or(&files.root, |current| &current.root);
     let issuing = replaced.map(|current| &current.issuing).or(files.chain.get(1));
+
     let domain = own.map_or("this hub", |hub| hub.domain.as_str());
     all.extend(files.chain.first().and_then(|leaf| of_certificate(DeadlineKind::Certificate, domain, leaf)));
     all.extend(issuing.and_then(|issuing| of_certificate(DeadlineKind::IssuingCa, "", issuing)));

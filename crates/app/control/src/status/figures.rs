@@ -8,7 +8,6 @@ use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::status::{self as log_status, SigningStatus};
 use cresset_hub::sync::evidence::{self, MirroredLogStatus};
 use cresset_protocol::ids::HubId;
-use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_provenance::queues::Queue;
 
@@ -105,23 +104,27 @@ impl StatusService {
         let replication = self.replication.borrow().clone();
         let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
         let snapshot = self.log.membership.snapshot();
-        let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me);
-        let standings = others.clone().filter_map(|hub| {
-            let log = hub.current_log()?.id;
-            let time = self.store.logs.head(&log).ok().flatten().map(|head| head.timestamp);
-            Some((hub.domain.clone(), evidence::standing(&self.log, &log, time)))
-        });
-        let mirrored = |hub: &HubEntry| {
-            let size = hub.current_log().and_then(|log| self.store.logs.log_size(&log.id).ok());
-            size.map_or(0, |size| size.0)
-        };
+
+        let mut peers = Vec::new();
+        let mut statuses = Vec::new();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
+            let mut mirrored_leaves = 0;
+            if let Some(log) = hub.current_log() {
+                mirrored_leaves = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
+                let head_time = self.store.logs.head(&log.id).ok().flatten().map(|head| head.timestamp);
+                statuses.push((hub.domain.clone(), evidence::standing(&self.log, &log.id, head_time)));
+            }
+            peers.push((hub.domain.clone(), connected.contains(&hub.id), mirrored_leaves));
+        }
+
+        // A figure that cannot be read counts as 0, so that a failing store does not hide the other metrics.
         HubMetricsSnapshot {
             leaves: self.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
-            peers: others.map(|hub| (hub.domain.clone(), connected.contains(&hub.id), mirrored(hub))).collect(),
-            standings: standings.collect(),
+            peers,
+            standings: statuses,
             writer_outstanding: writer.outstanding as u64,
             outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
@@ -146,7 +149,11 @@ impl StatusService {
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
-            deadlines: self.deadlines().into_iter().map(|one| (one.level(self.log.now()), one)).collect(),
+            deadlines: self
+                .deadlines()
+                .into_iter()
+                .map(|deadline| (deadline.level(self.log.now()), deadline))
+                .collect(),
             last_backup: backup::last_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),

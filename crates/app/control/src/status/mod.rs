@@ -107,10 +107,12 @@ async fn peers(State(control): State<StatusService>) -> ApiResult<PeersResponse>
 }
 
 impl StatusService {
-    /// Every other hub of the roster.
+    /// Reports on every other hub of the roster: its membership, its connection, and how much of its log is
+    /// mirrored here.
     pub fn peers(&self) -> PeersResponse {
         let snapshot = self.log.membership.snapshot();
         let connected = self.sync.network.peers();
+
         let mut peers = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
             let session = connected.iter().find(|peer| peer.hub == hub.id);
@@ -119,35 +121,53 @@ impl StatusService {
                 Some(_) => PeerConnectionState::Connected,
                 None => PeerConnectionState::Away,
             };
-            let log = hub.current_log().map(|log| log.id);
-            let mirrored = log.and_then(|log| self.store.logs.log_size(&log).ok()).map_or(0, |size| size.0);
-            let head = log.and_then(|log| self.store.logs.head(&log).ok().flatten());
-            let head_time = head.as_ref().map(|head| head.timestamp);
-            let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
-            let dial = self.sync.network.last_dial(&hub.id);
-            let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
-            peers.push(PeerResponse {
-                country: hub.country.to_string(),
-                domain: hub.domain.clone(),
-                hub: hub.id.to_string(),
-                standing: membership(&snapshot, hub),
-                connection,
-                mirrored,
-                lag: head.as_ref().map_or(0, |head| head.head.size.0.saturating_sub(mirrored)),
-                head_time: head_time.map(|time| time.0),
-                log: standing,
-                pq: hub.pq.into(),
-                wire_version: self.sync.network.wire_version(&hub.id),
-                last_dial: dial.map(|dial| LastDial {
-                    address: dial.address,
-                    time: dial.time.0,
-                    failure: dial.failure,
-                }),
-                carrier: carrier.map(|carrier| carrier.country.to_string()),
-                clock_offset_s: self.sync.network.clock_offset(&hub.id),
-            });
+            peers.push(self.describe_peer(&snapshot, hub, connection));
         }
-        PeersResponse { clock_warning: checks::warning(&checks::clock(&peers, self.log.now())), peers }
+
+        let clock_warning = checks::warning(&checks::clock(&peers, self.log.now()));
+        PeersResponse { peers, clock_warning }
+    }
+
+    /// Describes another hub: how far its log is mirrored here, and how this hub reaches it.
+    fn describe_peer(
+        &self,
+        snapshot: &MembershipSnapshot,
+        hub: &HubEntry,
+        connection: PeerConnectionState,
+    ) -> PeerResponse {
+        let mut mirrored = 0;
+        let mut lag = 0;
+        let mut head_time = None;
+        let mut log_status = None;
+        if let Some(log) = hub.current_log() {
+            mirrored = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
+            if let Ok(Some(checkpoint)) = self.store.logs.head(&log.id) {
+                lag = checkpoint.head.size.0.saturating_sub(mirrored);
+                head_time = Some(checkpoint.timestamp);
+            }
+            log_status = Some(evidence::standing(&self.log, &log.id, head_time));
+        }
+
+        let dial = self.sync.network.last_dial(&hub.id);
+        // A session that is not direct is carried by a third hub.
+        let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
+
+        PeerResponse {
+            country: hub.country.to_string(),
+            domain: hub.domain.clone(),
+            hub: hub.id.to_string(),
+            standing: membership(snapshot, hub),
+            connection,
+            mirrored,
+            lag,
+            head_time: head_time.map(|time| time.0),
+            log: log_status,
+            pq: hub.pq.into(),
+            wire_version: self.sync.network.wire_version(&hub.id),
+            last_dial: dial.map(|dial| LastDial { address: dial.address, time: dial.time.0, failure: dial.failure }),
+            carrier: carrier.map(|carrier| carrier.country.to_string()),
+            clock_offset_s: self.sync.network.clock_offset(&hub.id),
+        }
     }
 
     /// The dates by which somebody must act, earliest first. Every warning about an expiry comes from this list.
@@ -166,7 +186,7 @@ impl StatusService {
         Ok(waiting.collect())
     }
 
-    /// Returns this hub's status.
+    /// Collects this hub's status from all of its services: membership, log, queues and warnings.
     pub async fn status(&self) -> Result<StatusResponse, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
@@ -174,23 +194,26 @@ impl StatusService {
         let replication = self.replication.borrow().clone();
         let now = self.log.now();
         let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
-        let waiting = cresset_hub::review::waiting(&self.review)?;
+        let reviews = cresset_hub::review::waiting(&self.review)?;
+
+        // Counting stops at a limit, to keep the status cheap. `lower_bounds` names the counts that reached it.
         let objects = self.store.objects.object_count(COUNTED_MAX)?;
         let outbox = self.store.queues.delivery_count(COUNTED_MAX)?;
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
         let deferred = self.deferred();
-        let queued = self.queued()?;
-        let missed = self.missed.report();
-        let deadlines = self.deadlines();
         let counts = [
             (CappedCount::Objects, objects),
             (CappedCount::Outbox, outbox),
             (CappedCount::Holds, holds),
             (CappedCount::Deferred, deferred),
         ];
-        let token_only = snapshot.groups.values().filter(|group| group.demand == Some(CustodyRequirement::OnToken));
-        let writer_role =
-            |lease: &Lease| format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host());
+
+        let queued = self.queued()?;
+        let missed = self.missed.report();
+        let deadlines = self.deadlines();
+        let token_only_groups =
+            snapshot.groups.values().filter(|group| group.demand == Some(CustodyRequirement::OnToken));
+
         Ok(StatusResponse {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
@@ -215,21 +238,21 @@ impl StatusService {
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
             outbox,
-            review: waiting.received + waiting.own,
-            review_overdue: waiting.overdue,
+            review: reviews.received + reviews.own,
+            review_overdue: reviews.overdue,
             holds,
             contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
             not_taken: self.reviews.not_taken(),
             pq: self.lifecycle.keys.pq_custody().into(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
-            groups_refusing_software_keys: token_only.map(|group| group.name.clone()).collect(),
+            groups_refusing_software_keys: token_only_groups.map(|group| group.name.clone()).collect(),
             targets: self.targets.all(),
             warnings: self.warnings(now, &deadlines, &queued, missed.as_deref()),
             missed: missed.unwrap_or_default(),
             queued,
             deadlines,
             disk: self.disk.disk(),
-            database: self.lease.as_ref().map(writer_role),
+            database: self.lease.as_ref().map(describe_lease),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
     }
@@ -245,19 +268,26 @@ impl StatusService {
         let peers = self.peers();
         let mut findings = checks::connections(&peers.peers);
         findings.extend(queued.iter().filter_map(checks::deliveries));
-        let mut backlogs: Vec<String> = deadlines.iter().filter_map(|deadline| deadline.warning(now)).collect();
-        backlogs.extend(peers.clock_warning);
-        backlogs.extend(findings.iter().filter_map(checks::warning));
-        backlogs.extend(self.targets.all().iter().filter_map(targets::warning));
+
+        // These are for operators only: the console checks them separately, or must not show them.
+        let mut operator_warnings: Vec<String> =
+            deadlines.iter().filter_map(|deadline| deadline.warning(now)).collect();
+        operator_warnings.extend(peers.clock_warning);
+        operator_warnings.extend(findings.iter().filter_map(checks::warning));
+        operator_warnings.extend(self.targets.all().iter().filter_map(targets::warning));
         match missed {
-            Ok(missed) => backlogs.extend(missed.iter().map(ToString::to_string)),
-            Err(error) => backlogs.push(format!("cannot list the updates that hubs have missed: {}", error.message)),
+            Ok(missed) => operator_warnings.extend(missed.iter().map(ToString::to_string)),
+            Err(error) => {
+                operator_warnings.push(format!("cannot list the updates that hubs have missed: {}", error.message))
+            }
         }
-        backlogs.extend(self.holds.hold_warning());
-        backlogs.extend(self.recalls.warnings());
-        backlogs.extend(self.block_lists.warnings());
-        backlogs.extend(self.reviews.review_warning());
-        self.warnings_with(now, Some(backlogs))
+
+        operator_warnings.extend(self.holds.hold_warning());
+        operator_warnings.extend(self.recalls.warnings());
+        operator_warnings.extend(self.block_lists.warnings());
+        operator_warnings.extend(self.reviews.review_warning());
+
+        self.warnings_with(now, Some(operator_warnings))
     }
 
     /// The warnings for the console. Omits the token, deadlines and peers, which it checks separately, and counts of waiting items,
@@ -266,14 +296,12 @@ impl StatusService {
         self.warnings_with(now, None)
     }
 
-    fn warnings_with(&self, now: UnixSeconds, backlogs: Option<Vec<String>>) -> Vec<String> {
-        let is_complete = backlogs.is_some();
+    /// Collects the hub's warnings, most severe first. `operator_warnings` are placed among them; the console
+    /// passes `None`, which also omits problems of the token.
+    fn warnings_with(&self, now: UnixSeconds, operator_warnings: Option<Vec<String>>) -> Vec<String> {
         let snapshot = self.log.membership.snapshot();
-        let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
-        let missing = missing_attachments(self.disk.attachments.missing());
-        warnings.extend(missing.map(|(finding, remedy)| format!("{finding}: {remedy}")));
-        let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
-        warnings.extend(kept.map(|cause| cause.problem().context("an erasure is not complete").one_line()));
+
+        let mut warnings = self.collect_storage_warnings();
         warnings.extend(orders::warnings(&snapshot, &self.log.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
@@ -282,7 +310,10 @@ impl StatusService {
                 warnings.push(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"));
             }
         }
-        if let Some(trouble) = self.lifecycle.keys.trouble().filter(|_| is_complete) {
+
+        if let Some(trouble) = self.lifecycle.keys.trouble()
+            && operator_warnings.is_some()
+        {
             warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
         }
         if snapshot.roster.signed().rescue.is_some() {
@@ -291,11 +322,15 @@ impl StatusService {
                 snapshot.roster.version()
             ));
         }
+
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.patch_warnings());
-        warnings.extend(backlogs.unwrap_or_default());
-        warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
+        warnings.extend(operator_warnings.unwrap_or_default());
+        if let Err(refusal) = self.publisher.first_contact.check(self.log.now()) {
+            warnings.push(refusal.message);
+        }
+
         let foreign = self.lifecycle.renewal.foreign();
         if !foreign.is_empty() {
             warnings.push(format!(
@@ -305,19 +340,40 @@ impl StatusService {
         }
         warnings.extend(certificate::revocation_warnings(&self.lifecycle));
         warnings.extend(self.contacts.contacts_warning(now));
+
         match self.store.closed_publishes() {
-            Ok(left) if left.is_empty() => {}
-            Ok(left) => warnings.push(format!(
+            Ok(pending) if pending.is_empty() => {}
+            Ok(pending) => warnings.push(format!(
                 "{} objects from the previous log generation still have to be published again; the service log says why",
-                left.len()
+                pending.len()
             )),
             Err(error) => warnings.push(error.to_string()),
         }
-        let is_deadline =
-            |one: &RosterWarning| matches!(one, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_));
-        warnings.extend(snapshot.roster.warnings(now).iter().filter(|one| !is_deadline(one)).map(ToString::to_string));
+
+        for warning in &snapshot.roster.warnings(now) {
+            // These two are reported as deadlines.
+            if !matches!(warning, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_)) {
+                warnings.push(warning.to_string());
+            }
+        }
         warnings
     }
+
+    /// Warnings about data that is lost, and about erased data that is still on disk.
+    fn collect_storage_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
+        if let Some((finding, remedy)) = missing_attachments(self.disk.attachments.missing()) {
+            warnings.push(format!("{finding}: {remedy}"));
+        }
+        if let Some(cause) = self.lease.as_ref().and_then(Lease::scrub_failure) {
+            warnings.push(cause.problem().context("an erasure is not complete").one_line());
+        }
+        warnings
+    }
+}
+
+fn describe_lease(lease: &Lease) -> String {
+    format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host())
 }
 
 /// A hub's membership status, including a local block.

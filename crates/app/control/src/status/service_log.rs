@@ -19,10 +19,16 @@ pub async fn run(status: StatusService) {
             findings.extend(status.deadlines().iter().map(|deadline| checks::deadline(deadline, now)));
             findings
         });
-        let warnings = findings
-            .iter()
-            .filter_map(|one| Some((now.0 / DAY_S, one.verdict == Verdict::Fail, checks::warning(one)?)));
-        let current: BTreeSet<(u64, bool, String)> = warnings.collect();
+
+        // The day is part of each entry, so that a lasting warning counts as new once a day.
+        let day = now.0 / DAY_S;
+        let mut current = BTreeSet::new();
+        for finding in &findings {
+            if let Some(text) = checks::warning(finding) {
+                current.insert((day, finding.verdict == Verdict::Fail, text));
+            }
+        }
+
         for (_, has_failed, text) in current.difference(&logged) {
             if *has_failed {
                 tracing::error!("{text}");
@@ -30,6 +36,7 @@ pub async fn run(status: StatusService) {
                 tracing::warn!("{text}");
             }
         }
+
         logged = current;
         tokio::time::sleep(PERIOD).await;
     }

@@ -30,11 +30,18 @@ pub fn peers(answer: &PeersResponse) -> String {
             &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
         ]);
     }
+
+    // Problems are too long for a cell, and follow the table.
     let mut notes = Table::new(0);
-    for (peer, path) in answer.peers.iter().filter_map(|peer| Some((peer, checks::path(peer)?))) {
-        notes.row([&peer.country, &path]);
+    for peer in &answer.peers {
+        if let Some(problem) = checks::path(peer) {
+            notes.row([&peer.country, &problem]);
+        }
     }
-    answer.clock_warning.iter().for_each(|warning| notes.row(["clock", warning]));
+    if let Some(warning) = &answer.clock_warning {
+        notes.row(["clock", warning]);
+    }
+
     let notes = notes.render();
     if notes.is_empty() { table.render() } else { format!("{}\n{notes}", table.render()) }
 }
@@ -46,41 +53,57 @@ pub fn status(answer: &StatusResponse) -> String {
     table.row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
     table.row(["roster", &format!("version {}, until {}", answer.roster_version, time(answer.roster_expires))]);
     table.row(["wire version", &wire_version(&answer.wire_version)]);
-    let group = |name: &String| match answer.groups_refusing_software_keys.contains(name) {
-        true => format!("{name} (post-quantum keys on tokens only)"),
-        false => name.clone(),
-    };
-    let groups = answer.groups.iter().map(group).collect::<Vec<_>>().join(", ");
-    table.row(["groups", if groups.is_empty() { "none" } else { &groups }]);
+    table.row(["groups", &format_groups(answer)]);
+
     table.row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
     table.row(["signing", &answer.gate.to_string()]);
-    answer.database.iter().for_each(|database| table.row(["database", database]));
+    if let Some(database) = &answer.database {
+        table.row(["database", database]);
+    }
     table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
     let custody = if answer.pq == PqKeyStorage::Token { "on the token" } else { "on disk, wrapped by the token" };
     table.row(["post-quantum keys", custody]);
     table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
-    let count = |field: CappedCount, number: u64| match answer.lower_bounds.contains(&field) {
-        true => format!("{number} or more (counting stops there)"),
-        false => number.to_string(),
-    };
-    let objects = match answer.unreadable_objects {
-        0 => count(CappedCount::Objects, answer.objects),
-        unreadable => format!("{}, {unreadable} UNREADABLE", count(CappedCount::Objects, answer.objects)),
-    };
+
+    add_workload_rows(&mut table, answer);
+    for line in &history::text::lines(&answer.history) {
+        table.row(["history", line]);
+    }
+    for connector in &answer.targets {
+        table.row([&format!("{} {}", connector.kind, connector.name), &target(connector)]);
+    }
+
+    table.row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
+    table.row(["up", &span(answer.uptime_s)]);
+    for warning in &answer.warnings {
+        table.row(["warning", warning]);
+    }
+    table.render()
+}
+
+/// Adds the rows that count the stored objects and the work that is waiting.
+fn add_workload_rows(table: &mut Table, answer: &StatusResponse) {
+    let mut objects = format_count(answer, CappedCount::Objects, answer.objects);
+    if answer.unreadable_objects > 0 {
+        objects += &format!(", {} UNREADABLE", answer.unreadable_objects);
+    }
     table.row(["objects", &objects]);
+
     // A hub in normal operation is always a few changes behind.
     if answer.extract_lag > 100 {
         let lag = format!("{} changes to go; lists and reports are complete, but slower", answer.extract_lag);
         table.row(["warming up", &lag]);
     }
+
     let waiting = format!(
         "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
         answer.envelopes_missing,
-        count(CappedCount::Outbox, answer.outbox),
-        count(CappedCount::Holds, answer.holds)
+        format_count(answer, CappedCount::Outbox, answer.outbox),
+        format_count(answer, CappedCount::Holds, answer.holds)
     );
     table.row(["waiting", &waiting]);
     table.row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);
+
     if answer.contributions > 0 {
         table.row(["contributions", &format!("{} wait: `cresset contribution list`", answer.contributions)]);
     }
@@ -88,18 +111,29 @@ pub fn status(answer: &StatusResponse) -> String {
         let reasons: Vec<String> = answer.not_taken.iter().map(|(code, count)| format!("{count} {code}")).collect();
         table.row(["not taken", &format!("{} since the start", reasons.join(", "))]);
     }
-    for line in &history::text::lines(&answer.history) {
-        table.row(["history", line]);
+}
+
+fn format_groups(answer: &StatusResponse) -> String {
+    let mut names = Vec::new();
+    for name in &answer.groups {
+        if answer.groups_refusing_software_keys.contains(name) {
+            names.push(format!("{name} (post-quantum keys on tokens only)"));
+        } else {
+            names.push(name.clone());
+        }
     }
-    for one in &answer.targets {
-        table.row([&format!("{} {}", one.kind, one.name), &target(one)]);
+
+    let groups = names.join(", ");
+    if groups.is_empty() { "none".to_owned() } else { groups }
+}
+
+/// Formats a count, and says so if it is only a lower bound.
+fn format_count(answer: &StatusResponse, field: CappedCount, count: u64) -> String {
+    if answer.lower_bounds.contains(&field) {
+        format!("{count} or more (counting stops there)")
+    } else {
+        count.to_string()
     }
-    table.row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
-    table.row(["up", &span(answer.uptime_s)]);
-    for warning in &answer.warnings {
-        table.row(["warning", warning]);
-    }
-    table.render()
 }
 
 fn wire_version(versions: &WireVersions) -> String {

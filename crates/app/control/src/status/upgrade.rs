@@ -21,6 +21,8 @@ impl StatusService {
         self.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
     }
 
+    /// Warns if this hub or a peer is too old for the roster's wire version, or if received objects need a newer
+    /// program.
     pub(crate) fn upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if let Some(version) = self.log.membership.unsupported_wire_version() {
@@ -30,6 +32,7 @@ impl StatusService {
                 SUPPORTED_VERSIONS.max
             ));
         }
+
         let in_force = self.log.membership.snapshot().roster.body().versions.min;
         for (domain, version) in self.peer_versions() {
             if version.is_some_and(|version| version < in_force) {
@@ -37,6 +40,7 @@ impl StatusService {
                     .push(format!("{domain} does not speak wire version {in_force} and is cut off until it upgrades"));
             }
         }
+
         let deferred = self.deferred();
         if deferred > 0 {
             warnings.push(format!(

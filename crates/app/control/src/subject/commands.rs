@@ -7,7 +7,8 @@ use cresset_api::client::ControlClient;
 use cresset_api::orders::OperatorActionRecord;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_hub::subject::{
-    ErasureReport, RemainderAction, SubjectAllowRequest, SubjectEraseRequest, SubjectFindRequest, SubjectSearchResults,
+    ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem, SubjectEraseRequest, SubjectFindRequest,
+    SubjectSearchResults,
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
@@ -111,29 +112,35 @@ fn progress(what: &'static str) -> ProgressBar {
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar())).with_message(what)
 }
 
+/// Searches the hub for a value. Each request covers a part of the store, so this repeats them and adds up the
+/// results.
 fn find(client: &ControlClient, value: &str, rest: &RemainderAction) -> Result<SubjectSearchResults, CommandError> {
-    let mut all = SubjectSearchResults::default();
+    let mut results = SubjectSearchResults::default();
     let bar = progress("searching");
+
     loop {
-        let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: all.next.take() };
+        let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: results.next.take() };
         let step: SubjectSearchResults = client.post("/v1/subject/find", &request)?;
-        all.objects.extend(step.objects);
-        all = SubjectSearchResults {
-            objects: all.objects,
-            searched: all.searched + step.searched,
-            unreadable: all.unreadable + step.unreadable,
-            total: all.total.or(step.total),
+
+        results.objects.extend(step.objects);
+        results = SubjectSearchResults {
+            objects: results.objects,
+            searched: results.searched + step.searched,
+            unreadable: results.unreadable + step.unreadable,
+            total: results.total.or(step.total),
             ..step
         };
-        bar.set_length(all.total.unwrap_or_default());
-        bar.set_position(all.searched);
-        if all.next.is_none() {
+
+        bar.set_length(results.total.unwrap_or_default());
+        bar.set_position(results.searched);
+        if results.next.is_none() {
             bar.finish_and_clear();
-            return Ok(all);
+            return Ok(results);
         }
     }
 }
 
+/// Finds a value, prints the plan, and once the user confirms it, erases or corrects the value as `rest` says.
 fn erase(
     client: &ControlClient,
     change: &SubjectChangeArguments,
@@ -142,6 +149,7 @@ fn erase(
 ) -> CommandResult {
     let value = change.value.read();
     let found = find(client, &value, rest)?;
+
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
     let plan = format!("{}{}", text::findings(&found), text::plan(&found, rest));
     if output.json {
@@ -150,10 +158,16 @@ fn erase(
         print!("{plan}")
     }
 
+    // A correction changes only this hub's own objects, and only those that can be published again.
     let is_correction = matches!(rest, RemainderAction::Replace(_));
-    let objects = found.objects.iter().filter(|object| !is_correction || (object.own && object.obstacle.is_none()));
-    let objects: Vec<&String> = objects.map(|object| &object.uuid).collect();
+    let objects: Vec<&String> = found
+        .objects
+        .iter()
+        .filter(|object| !is_correction || (object.own && object.obstacle.is_none()))
+        .map(|object| &object.uuid)
+        .collect();
     let items = if is_correction { &[] } else { found.items.as_slice() };
+
     let has_work = !objects.is_empty() || !items.is_empty();
     if has_work && !change.yes {
         eprint!("This cannot be undone. Type `yes` to continue: ");
@@ -164,28 +178,51 @@ fn erase(
     }
 
     let reason = change.reason.clone();
-    let bar = progress("erasing");
-    let empty =
+    let template =
         SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
-    let of_items =
-        (!items.is_empty()).then(|| SubjectEraseRequest { items: items.iter().cloned().collect(), ..empty.clone() });
-    let of_objects = objects.iter().map(|uuid| SubjectEraseRequest { objects: vec![(*uuid).clone()], ..empty.clone() });
-    bar.set_length(objects.len() as u64);
-    let mut done = ErasureReport::default();
-    for request in of_items.into_iter().chain(of_objects) {
-        let step: ErasureReport = client.post("/v1/subject/erase", &request).inspect_err(|_| {
-            eprintln!("{}Keep the list above, and run the command again for the remainder.", text::erasure(&done));
-        })?;
-        bar.inc(step.objects.len() as u64);
-        done.objects.extend(step.objects);
-        done.items.extend(step.items);
-        done.held_items.extend(step.held_items);
-    }
-    bar.finish_and_clear();
-    let is_blocked = |obstacle: &Option<String>| is_correction && obstacle.is_some();
-    let has_failed = found.objects.iter().any(|object| is_blocked(&object.obstacle))
-        || done.objects.iter().any(|object| is_blocked(&object.obstacle));
-    let summary = if has_work { text::erasure(&done) } else { "Nothing was changed.".to_owned() };
-    output.print(&SubjectChangeReport { found, done: Some(done) }, |_| summary);
+    let report = send_erase_requests(client, &template, items, &objects)?;
+
+    // An obstacle to publishing again does not stop an erasure, but it leaves a value uncorrected.
+    let has_obstacle = found.objects.iter().any(|object| object.obstacle.is_some())
+        || report.objects.iter().any(|object| object.obstacle.is_some());
+    let has_failed = is_correction && has_obstacle;
+
+    let summary = if has_work { text::erasure(&report) } else { "Nothing was changed.".to_owned() };
+    output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
     Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
+}
+
+/// Sends one request for all `items` and then one for each object, and joins their reports.
+fn send_erase_requests(
+    client: &ControlClient,
+    template: &SubjectEraseRequest,
+    items: &[SubjectDataItem],
+    objects: &[&String],
+) -> Result<ErasureReport, CommandError> {
+    let bar = progress("erasing");
+    bar.set_length(objects.len() as u64);
+
+    let mut requests = Vec::new();
+    if !items.is_empty() {
+        requests.push(SubjectEraseRequest { items: items.iter().cloned().collect(), ..template.clone() });
+    }
+    for &uuid in objects {
+        requests.push(SubjectEraseRequest { objects: vec![uuid.clone()], ..template.clone() });
+    }
+
+    let mut report = ErasureReport::default();
+    for request in requests {
+        // What was erased before an error cannot be found again, so print it now.
+        let step: ErasureReport = client.post("/v1/subject/erase", &request).inspect_err(|_| {
+            eprintln!("{}Keep the list above, and run the command again for the remainder.", text::erasure(&report));
+        })?;
+
+        bar.inc(step.objects.len() as u64);
+        report.objects.extend(step.objects);
+        report.items.extend(step.items);
+        report.held_items.extend(step.held_items);
+    }
+
+    bar.finish_and_clear();
+    Ok(report)
 }

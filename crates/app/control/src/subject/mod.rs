@@ -86,9 +86,11 @@ impl SubjectRequests {
         let reason = reason_of(request.reason.clone())?;
         let erasure = self.subjects.erase(&request, uid)?;
         let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
-        erased.extend((!erasure.items.is_empty()).then(|| format!("{} other items", erasure.items.len())));
-        let order = format!("answer a data subject: {}", erased.join(", "));
-        self.orders.note(uid, order, reason);
+        if !erasure.items.is_empty() {
+            erased.push(format!("{} other items", erasure.items.len()));
+        }
+        let action = format!("answer a data subject: {}", erased.join(", "));
+        self.orders.note(uid, action, reason);
         Ok(erasure)
     }
 

@@ -18,22 +18,13 @@ pub fn findings(found: &SubjectSearchResults) -> String {
     if found.unreadable > 0 {
         text.push_str(&format!("warning: {} versions cannot be read; run `cresset log fsck`\n", found.unreadable));
     }
-    for object in &found.objects {
-        let mut table = Table::new(2);
-        table.row(["from", if object.own { "this hub" } else { &object.origin }]);
-        let state = if object.served { "being served" } else { "not served" };
-        table.row(["versions", &format!("{} ({state})", list(&object.versions))]);
-        table.row(["found in", &list(&object.places)]);
-        table.row(["sent to hubs", &if object.own { list(&object.hubs) } else { "ask its owner".to_owned() }]);
-        let accounts = object.accounts.iter().map(|account| format!("{} ({})", account.name, account.how));
-        table.row(["accounts", &list(accounts)]);
-        object.legal_hold.iter().for_each(|ground| table.row(["legal hold", ground]));
-        text.push_str(&format!("\n{}  {}\n{}", object.uuid, clean(&object.format), table.render()));
-    }
+
+    text.extend(found.objects.iter().map(render_object_match));
     if items > 0 {
         text.push_str("\nOther items:\n");
-        text.extend(found.items.iter().map(|one| format!("  {}\n", item(one))));
+        text.extend(found.items.iter().map(|entry| format!("  {}\n", item(entry))));
     }
+
     if !found.kept.is_empty() {
         text.push_str("\nAn erasure leaves the value in:\n");
         text.extend(found.kept.iter().map(|place| format!("  - {place}\n")));
@@ -43,12 +34,35 @@ pub fn findings(found: &SubjectSearchResults) -> String {
     text
 }
 
-/// What `erase` or `rectify` is about to do.
+fn render_object_match(object: &SubjectObjectMatch) -> String {
+    let state = if object.served { "being served" } else { "not served" };
+    let hubs = if object.own { list(&object.hubs) } else { "ask its owner".to_owned() };
+    let accounts = object.accounts.iter().map(|account| format!("{} ({})", account.name, account.how));
+
+    let mut table = Table::new(2);
+    table.row(["from", if object.own { "this hub" } else { &object.origin }]);
+    table.row(["versions", &format!("{} ({state})", list(&object.versions))]);
+    table.row(["found in", &list(&object.places)]);
+    table.row(["sent to hubs", &hubs]);
+    table.row(["accounts", &list(accounts)]);
+    if let Some(ground) = &object.legal_hold {
+        table.row(["legal hold", ground]);
+    }
+    format!("\n{}  {}\n{}", object.uuid, clean(&object.format), table.render())
+}
+
+/// Renders what `erase` or `rectify` is about to do with each object and item. Empty if nothing was found.
 pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
+    if found.objects.is_empty() && found.items.is_empty() {
+        return String::new();
+    }
+
     let mut table = Table::new(2);
     let mut has_derived = false;
     for object in &found.objects {
         table.row([&object.uuid, &action(object, rest)]);
+
+        // An object that cannot be corrected is not withdrawn, so its derived objects stay.
         if matches!(rest, RemainderAction::Replace(_)) && object.obstacle.is_some() {
             continue;
         }
@@ -58,18 +72,19 @@ pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
             has_derived = true;
         }
     }
-    for one in &found.items {
+
+    for item in &found.items {
         let action = match rest {
             RemainderAction::Replace(_) => "no change: edit it, or erase it",
-            _ if one.keeps_rest && one.object.is_none() => "take the value out, and keep the rest",
-            _ if one.keeps_rest => "take the value out; the rest stays queued",
+            _ if item.keeps_rest && item.object.is_none() => "take the value out, and keep the rest",
+            _ if item.keeps_rest => "take the value out; the rest stays queued",
             _ => "delete it as a whole",
         };
-        table.row([&format!("{} {}", one.kind, clean(&one.id)), action]);
+        table.row([&format!("{} {}", item.kind, clean(&item.id)), action]);
     }
-    let is_empty = found.objects.is_empty() && found.items.is_empty();
+
     let warning = if has_derived { DERIVED_WARNING } else { "" };
-    if is_empty { String::new() } else { format!("\nPlan:\n{}{warning}\n", table.render()) }
+    format!("\nPlan:\n{}{warning}\n", table.render())
 }
 
 fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
@@ -92,33 +107,57 @@ fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
 }
 
 /// Renders the result of an erasure or rectification.
-pub fn erasure(done: &ErasureReport) -> String {
+pub fn erasure(report: &ErasureReport) -> String {
     let mut table = Table::new(2);
-    for object in &done.objects {
-        let steps = [
-            republished(object),
-            object.awaits_review.then(|| "parts wait in `cresset review list`".to_owned()),
-            (!object.redacted.is_empty())
-                .then(|| format!("value taken out of {}, the rest stays", list(&object.redacted))),
-            object.obstacle.as_ref().map(|obstacle| format!("not published again: {obstacle}")),
-            object.withdrawn.then(|| "withdrawn".to_owned()),
-            (!object.destroyed.is_empty()).then(|| format!("destroyed {}", list(&object.destroyed))),
-            object.legal_hold.as_ref().map(|ground| format!("kept, not served: {ground}")),
-        ];
-        let steps = Vec::from_iter(steps.into_iter().flatten()).join("; ");
-        table.row([&object.uuid, if steps.is_empty() { "no longer has the value" } else { &steps }]);
+    for object in &report.objects {
+        table.row([&object.uuid, &describe_erasure_steps(object)]);
     }
     let mut text = format!("Done:\n{}", table.render());
-    text.extend(done.items.iter().map(|one| match one.keeps_rest {
-        true if one.object.is_none() => format!("  took the value out of {}\n", item(one)),
-        true => format!("  took the value out of {}; the rest waits under a new number\n", item(one)),
-        false => format!("  deleted {}\n", item(one)),
-    }));
-    text.extend(done.held_items.iter().map(|one| format!("  a legal hold keeps {}\n", item(one))));
-    if done.objects.iter().any(|object| object.withdrawn) {
+
+    for entry in &report.items {
+        let name = item(entry);
+        if !entry.keeps_rest {
+            text += &format!("  deleted {name}\n");
+        } else if entry.object.is_none() {
+            text += &format!("  took the value out of {name}\n");
+        } else {
+            text += &format!("  took the value out of {name}; the rest waits under a new number\n");
+        }
+    }
+    for entry in &report.held_items {
+        text += &format!("  a legal hold keeps {}\n", item(entry));
+    }
+
+    if report.objects.iter().any(|object| object.withdrawn) {
         text.push_str("`cresset withdrawals UUID` shows which hubs have destroyed their copy.\n");
     }
     text
+}
+
+/// Lists, in one line, what an erasure did to an object.
+fn describe_erasure_steps(object: &ErasedObject) -> String {
+    let mut steps = Vec::from_iter(republished(object));
+    if object.awaits_review {
+        steps.push("parts wait in `cresset review list`".to_owned());
+    }
+    if !object.redacted.is_empty() {
+        steps.push(format!("value taken out of {}, the rest stays", list(&object.redacted)));
+    }
+    if let Some(obstacle) = &object.obstacle {
+        steps.push(format!("not published again: {obstacle}"));
+    }
+
+    if object.withdrawn {
+        steps.push("withdrawn".to_owned());
+    }
+    if !object.destroyed.is_empty() {
+        steps.push(format!("destroyed {}", list(&object.destroyed)));
+    }
+    if let Some(ground) = &object.legal_hold {
+        steps.push(format!("kept, not served: {ground}"));
+    }
+
+    if steps.is_empty() { "no longer has the value".to_owned() } else { steps.join("; ") }
 }
 
 fn republished(object: &ErasedObject) -> Option<String> {

@@ -24,7 +24,6 @@ use cresset_hub::withdrawal::{
 use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::membership::roster::HubEntry;
 use cresset_tasks::block_in_place;
 use serde::Deserialize;
 
@@ -108,8 +107,8 @@ async fn allow(State(control): RouteState, caller: Caller, body: Body) -> ApiRes
             .hint("give the UUID from the error message of the rejected publish")
             .into());
     }
-    let order = format!("allow the content of {} again", uuid.hyphenated());
-    Ok(Json(block_in_place(|| control.orders.note(uid, order, reason))))
+    let action = format!("allow the content of {} again", uuid.hyphenated());
+    Ok(Json(block_in_place(|| control.orders.note(uid, action, reason))))
 }
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
@@ -118,37 +117,46 @@ pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
 }
 
 impl WithdrawalService {
+    /// Withdraws one of this hub's objects and records the operator, or in a dry run only reports what that would
+    /// affect.
     pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawResponse, ServiceError> {
         let uid = caller.person()?;
         let uuid = parse_uuid(&request.object)?;
         let class = parse_class(&request.class).map_err(ServiceError::usage)?;
         let reason = reason_of(request.reason)?;
         let by = format!("user {uid}");
+
+        // List these first: they are withdrawn together with the object.
         let derived = self.withdrawals.derived_objects(&uuid)?;
 
-        let done = if request.dry_run {
+        let outcome = if request.dry_run {
             self.withdrawals.preview(&uuid)?
         } else {
-            let done =
+            let outcome =
                 self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
             self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
             if request.now {
                 self.withdrawals.confirm(DestructionScope::Object(uuid))?;
             }
-            done
+            outcome
         };
-        let effective = self.withdrawals.class_of(&uuid)?.filter(|_| !request.dry_run).unwrap_or(class);
+
+        // An earlier withdrawal of the object may have set another class.
+        let effective_class = match self.withdrawals.class_of(&uuid)? {
+            Some(recorded) if !request.dry_run => recorded,
+            _ => class,
+        };
 
         Ok(WithdrawResponse {
             object: uuid.hyphenated(),
-            class: class_name(effective).to_owned(),
-            versions: done.versions,
-            recipients: done.hubs.iter().map(|hub| self.name(hub).0).collect(),
+            class: class_name(effective_class).to_owned(),
+            versions: outcome.versions,
+            recipients: outcome.hubs.iter().map(|hub| self.name(hub).0).collect(),
             undelivered: self.withdrawals.undelivered(&uuid)?,
-            recipients_incomplete: done.may_lack_hubs,
+            recipients_incomplete: outcome.may_lack_hubs,
             derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
-            repeated: done.is_repeated,
-            signed: done.is_signed,
+            repeated: outcome.is_repeated,
+            signed: outcome.is_signed,
             dry_run: request.dry_run,
             here: self.own_copy(&uuid)?,
         })
@@ -156,35 +164,53 @@ impl WithdrawalService {
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.
     pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
-        let (mut recalls, cases) = block_in_place(|| match &object {
+        let (mut records, cases) = block_in_place(|| match &object {
             Some(uuid) => Ok((Vec::from_iter(self.withdrawals.recall(uuid)?), self.withdrawals.cases_of(uuid)?)),
             None => Ok::<_, ServiceError>((self.withdrawals.recalls()?, self.withdrawals.cases()?)),
         })?;
-        if let Some(uuid) = object.filter(|_| recalls.is_empty() && cases.is_empty()) {
+        if let Some(uuid) = object
+            && records.is_empty()
+            && cases.is_empty()
+        {
             return Err(not_withdrawn(&uuid));
         }
-        recalls.sort_by_cached_key(|recall| std::cmp::Reverse((self.is_overdue(recall), recall.at)));
-        let omitted = recalls.len().saturating_sub(limit);
-        recalls.truncate(limit);
-        withdrawals::refresh(&self.sync, &recalls).await;
+
+        // Overdue ones come first, then the newest.
+        records.sort_by_cached_key(|record| std::cmp::Reverse((self.is_overdue(record), record.at)));
+        let omitted = records.len().saturating_sub(limit);
+        records.truncate(limit);
+
+        withdrawals::refresh(&self.sync, &records).await;
         block_in_place(|| {
-            let current = recalls.iter().filter_map(|recall| self.withdrawals.recall(&recall.uuid).transpose());
-            let own = current.map(|recall| self.own(&recall?)).collect::<Result<_, ServiceError>>()?;
+            // Read the records again, now with the receipts that were just fetched.
+            let mut own = Vec::new();
+            for record in &records {
+                if let Some(current) = self.withdrawals.recall(&record.uuid)? {
+                    own.push(self.own(&current)?);
+                }
+            }
             let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
             Ok(WithdrawalsResponse::new(own, omitted, self.received(foreign)?, limit))
         })
     }
 
+    /// Confirms the destruction of this hub's copy of one withdrawn object, or of all that one hub withdrew, and
+    /// records the operator.
     pub fn confirm(
         &self,
         caller: Caller,
         request: ConfirmDestructionRequest,
     ) -> Result<WithdrawalsResponse, ServiceError> {
         let uid = caller.person()?;
-        let reason = request.reason.map(reason_of).transpose()?.unwrap_or_default();
+        let reason = match request.reason {
+            Some(reason) => reason_of(reason)?,
+            None => String::new(),
+        };
+
         let (selection, name) = match (&request.object, &request.from) {
             (Some(object), None) => {
-                parse_uuid(object).map(|uuid| (DestructionScope::Object(uuid), uuid.hyphenated()))?
+                let uuid = parse_uuid(object)?;
+                (DestructionScope::Object(uuid), uuid.hyphenated())
             }
             (None, Some(hub)) => {
                 let roster = self.log.membership.snapshot().roster.clone();
@@ -193,10 +219,14 @@ impl WithdrawalService {
             }
             _ => return Err(ServiceError::usage("name either one object or one hub")),
         };
+
         let cases = self.withdrawals.confirm(selection)?;
-        if let (DestructionScope::Object(uuid), true) = (selection, cases.is_empty()) {
+        if cases.is_empty()
+            && let DestructionScope::Object(uuid) = selection
+        {
             return Err(not_withdrawn(&uuid));
         }
+
         self.orders.note(uid, format!("confirm the destruction of {name}"), reason);
         Ok(WithdrawalsResponse::new(Vec::new(), 0, self.received(cases.into_iter())?, LISTED_MAX))
     }
@@ -231,32 +261,43 @@ impl WithdrawalService {
         snapshot.active().iter().any(|hub| recall.is_overdue_at(&hub.id, self.log.now()))
     }
 
-    pub fn own(&self, recall: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
+    /// Describes one of this hub's withdrawals, with the receipt of each other hub that received the object or may
+    /// relay it.
+    pub fn own(&self, withdrawal: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let peers = self.sync.network.peers();
-        let may_hold = |hub: &HubId| recall.was_given_to(hub) || snapshot.may_receive(hub);
-        let hubs = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me && may_hold(&hub.id));
-        let receipt = |hub: &HubEntry| HubReceipt {
-            country: hub.country.to_string(),
-            domain: hub.domain.clone(),
-            recipient: recall.was_given_to(&hub.id),
-            connected: peers.iter().any(|peer| peer.hub == hub.id),
-            copy: CopyStatus::of(recall.outcome(&hub.id, self.log.now())),
-            undelivered: recall.exclusion(&snapshot, hub),
-            reported: recall.reports.get(&hub.id).map(|report| report.at.0),
-        };
-        let mut hubs: Vec<HubReceipt> = hubs.filter(|hub| !recall.views_for(&hub.id).is_empty()).map(receipt).collect();
+
+        let mut hubs = Vec::new();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
+            let is_recipient = withdrawal.was_given_to(&hub.id);
+            let may_hold_copy = is_recipient || snapshot.may_receive(&hub.id);
+            if !may_hold_copy || withdrawal.views_for(&hub.id).is_empty() {
+                continue;
+            }
+
+            hubs.push(HubReceipt {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                recipient: is_recipient,
+                connected: peers.iter().any(|peer| peer.hub == hub.id),
+                copy: CopyStatus::of(withdrawal.outcome(&hub.id, self.log.now())),
+                undelivered: withdrawal.exclusion(&snapshot, hub),
+                reported: withdrawal.reports.get(&hub.id).map(|report| report.at.0),
+            });
+        }
+        // Recipients come before hubs that only relayed ciphertext.
         hubs.sort_by_key(|hub| (!hub.recipient, hub.country.clone()));
+
         Ok(OwnWithdrawal {
-            object: recall.uuid.hyphenated(),
-            class: class_name(recall.class.0).to_owned(),
-            reason: recall.reason.clone(),
-            by: recall.by.clone(),
-            at: recall.at.0,
-            versions: recall.versions(),
-            here: self.own_copy(&recall.uuid)?,
+            object: withdrawal.uuid.hyphenated(),
+            class: class_name(withdrawal.class.0).to_owned(),
+            reason: withdrawal.reason.clone(),
+            by: withdrawal.by.clone(),
+            at: withdrawal.at.0,
+            versions: withdrawal.versions(),
+            here: self.own_copy(&withdrawal.uuid)?,
             hubs,
-            recipients_incomplete: recall.may_lack_hubs(),
+            recipients_incomplete: withdrawal.may_lack_hubs(),
         })
     }
 
@@ -276,13 +317,17 @@ impl WithdrawalService {
             let Some(object) = case.object else { continue };
             let key = (object.uuid, case.origin);
             let state = self.withdrawals.state(&case)?;
+
+            // A greater state is further from destruction.
             if objects.get(&key).is_none_or(|(other, _)| *other < state) {
                 objects.insert(key, (state, case));
             }
         }
-        let entry = |((uuid, origin), (state, case)): ((ObjectUuid, HubId), (Receipt, WithdrawalCase))| {
+
+        let mut entries = Vec::new();
+        for ((uuid, origin), (state, case)) in objects {
             let (country, domain) = self.name(&origin);
-            ReceivedWithdrawal {
+            entries.push(ReceivedWithdrawal {
                 object: uuid.hyphenated(),
                 country,
                 domain,
@@ -290,9 +335,9 @@ impl WithdrawalService {
                 at: case.since.0,
                 mass: case.is_mass,
                 here: CopyStatus::of(ComplianceStatus::Reported(state)),
-            }
-        };
-        Ok(objects.into_iter().map(entry).collect())
+            });
+        }
+        Ok(entries)
     }
 
     /// Country and domain.

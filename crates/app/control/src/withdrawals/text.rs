@@ -13,7 +13,8 @@ use super::types::{
 /// Renders the result of `cresset withdraw`.
 pub fn withdrawn(answer: &WithdrawResponse) -> String {
     let WithdrawResponse { object, class, .. } = answer;
-    let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
+    let versions = counted(answer.versions, "version");
+
     let mut table = Table::new(2);
     let nobody = if answer.recipients_incomplete { "unknown" } else { "no other hub" };
     let recipients = if answer.recipients.is_empty() { nobody.to_owned() } else { answer.recipients.join(" ") };
@@ -26,22 +27,27 @@ pub fn withdrawn(answer: &WithdrawResponse) -> String {
     }
 
     if answer.dry_run {
-        answer.derived.iter().for_each(|uuid| table.row(["derived", &format!("{uuid} would be withdrawn with it")]));
-        let versions = counted(answer.versions, "version");
+        for uuid in &answer.derived {
+            table.row(["derived", &format!("{uuid} would be withdrawn with it")]);
+        }
         return format!("{object} would be withdrawn ({class}, {versions}).\n{}Nothing was changed.", table.render());
     }
 
     table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
-    answer.derived.iter().for_each(|uuid| table.row(["derived", &format!("{uuid} is withdrawn with it")]));
-    answer.undelivered.iter().for_each(|hub| table.row(["NOT SENT to", &hub.to_string()]));
-    let unsigned =
-        "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n";
-    format!(
-        "{object} {verb} ({class}, {}).\n{}{}Receipts: cresset withdrawals {object}",
-        counted(answer.versions, "version"),
-        table.render(),
-        if answer.signed { "" } else { unsigned },
-    )
+    for uuid in &answer.derived {
+        table.row(["derived", &format!("{uuid} is withdrawn with it")]);
+    }
+    for hub in &answer.undelivered {
+        table.row(["NOT SENT to", &hub.to_string()]);
+    }
+
+    let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
+    let warning = if answer.signed {
+        ""
+    } else {
+        "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n"
+    };
+    format!("{object} {verb} ({class}, {versions}).\n{}{warning}Receipts: cresset withdrawals {object}", table.render())
 }
 
 /// Renders one line per withdrawal.
@@ -63,35 +69,49 @@ pub fn list(answer: &WithdrawalsResponse) -> String {
 
 /// Renders one withdrawal with each hub's receipt.
 pub fn one(answer: &WithdrawalsResponse) -> String {
-    let own = answer.own.iter().map(|own| {
-        let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
-        match &own.here {
-            Some(copy) => table.row(["this hub", "owner", copy.state.name(), &detail(copy)]),
-            None => table.row(["this hub", "owner", "kept", "a later version is in force"]),
-        }
-        for hub in &own.hubs {
-            let other = if own.recipients_incomplete { "unknown" } else { "relay" };
-            let role = if hub.recipient { "recipient" } else { other };
-            let age = hub.reported.filter(|_| !hub.connected).map(|at| format!("; unreachable, last heard {}", time(at)));
-            let detail = match hub.undelivered {
-                Some(reason) => reason.advice().to_owned(),
-                None => detail(&hub.copy) + &age.unwrap_or_default(),
-            };
-            table.row([&format!("{} {}", hub.country, hub.domain), role, state(hub), &detail]);
-        }
+    let mut sections = Vec::new();
+    for own in &answer.own {
         let by = if own.by.is_empty() { String::new() } else { format!(" by {}", clean(&own.by)) };
         let unseen: String = answer.unseen_channels.iter().map(|channel| format!("  - {channel}\n")).collect();
-        format!(
+        sections.push(format!(
             "{}  {}, {}\nWithdrawn {}{by}: {}\n\n{}\nReceipts are each hub's own statement; its auditor can check them. They do not cover:\n{unseen}",
             own.object,
             own.class,
             counted(own.versions, "version"),
             time(own.at),
             clean(&own.reason),
-            table.render(),
-        )
-    });
-    own.chain(received(&answer.received)).chain(misp_servers(answer)).collect::<Vec<_>>().join("\n")
+            render_receipts(own),
+            ));
+    }
+
+    sections.extend(received(&answer.received));
+    sections.extend(misp_servers(answer));
+    sections.join("\n")
+}
+
+/// Renders a table of what each hub, beginning with this one, has done with its copy of a withdrawn object.
+fn render_receipts(own: &OwnWithdrawal) -> String {
+    let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
+    match &own.here {
+        Some(copy) => table.row(["this hub", "owner", copy.state.name(), &detail(copy)]),
+        None => table.row(["this hub", "owner", "kept", "a later version is in force"]),
+    }
+
+    let non_recipient_role = if own.recipients_incomplete { "unknown" } else { "relay" };
+    for hub in &own.hubs {
+        let role = if hub.recipient { "recipient" } else { non_recipient_role };
+        let explanation = if let Some(reason) = hub.undelivered {
+            reason.advice().to_owned()
+        } else if !hub.connected
+            && let Some(reported_at) = hub.reported
+        {
+            detail(&hub.copy) + &format!("; unreachable, last heard {}", time(reported_at))
+        } else {
+            detail(&hub.copy)
+        };
+        table.row([&format!("{} {}", hub.country, hub.domain), role, state(hub), &explanation]);
+    }
+    table.render()
 }
 
 pub(crate) fn confirmed(answer: &WithdrawalsResponse) -> String {

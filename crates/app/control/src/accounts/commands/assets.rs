@@ -41,6 +41,7 @@ pub struct AssetsArguments {
     clear: bool,
 }
 
+/// Shows a constituent's assets, after changing them if the arguments ask for that.
 pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
     let AssetsArguments { account, network, domain, product, from, remove, replace, clear } = arguments;
     let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
@@ -52,14 +53,24 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
         assets.domains.extend(listed.domains);
         assets.products.extend(listed.products);
     }
-    let orders = [(*clear, AssetChange::Clear), (*remove, AssetChange::Remove), (*replace, AssetChange::Replace)];
-    let adds = (from.is_some() || assets != AssetLists::default()).then_some(AssetChange::Add);
+
+    let change = if *clear {
+        Some(AssetChange::Clear)
+    } else if *remove {
+        Some(AssetChange::Remove)
+    } else if *replace {
+        Some(AssetChange::Replace)
+    } else if from.is_some() || assets != AssetLists::default() {
+        Some(AssetChange::Add)
+    } else {
+        None
+    };
+
     let registered = if *remove { Vec::new() } else { assets.products.clone() };
-    let answer: OrganisationAssets =
-        match orders.into_iter().find_map(|(is_set, order)| is_set.then_some(order)).or(adds) {
-            Some(order) => client.post(ROUTE, &AssetRequest { order, account: account.clone(), assets })?,
-            None => client.get_with(ROUTE, QueryStringBuilder::of("account", Some(account)))?,
-        };
+    let answer: OrganisationAssets = match change {
+        Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
+        None => client.get_with(ROUTE, QueryStringBuilder::of("account", Some(account)))?,
+    };
     finish_registration(client, output, &answer, described(&answer), &registered)
 }
 

@@ -161,9 +161,10 @@ pub struct AccountRoleArguments {
     pub(crate) role: AccountRole,
 }
 
+/// Runs a `cresset account` subcommand and prints its result.
 pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
-    let id = |named: &AccountArguments| named.account.clone();
-    let (order, done) = match command {
+    // Subcommands that change one account share a route, and differ only in the request and in how it is confirmed.
+    let (request, confirmation) = match command {
         AccountCommand::List(arguments) => return list(client, arguments, output),
         AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
         AccountCommand::Import(arguments) => return table::import(client, arguments, output),
@@ -176,28 +177,37 @@ pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> 
         &AccountCommand::Key { ref account, days, at_once, read_only } => {
             (AccountRequest::Key { account: account.clone(), days, at_once, read_only }, "has a new key")
         }
-        AccountCommand::Grant(named) => {
-            (AccountRequest::Grant { account: named.account.clone(), role: named.role }, "has the alert role")
+        AccountCommand::Grant(AccountRoleArguments { account, role }) => {
+            (AccountRequest::Grant { account: account.clone(), role: *role }, "has the alert role")
         }
-        AccountCommand::Revoke(named) => (
-            AccountRequest::Revoke { account: named.account.clone(), role: named.role },
-            "does not have the alert role any more",
-        ),
-        AccountCommand::Disable(named) => {
-            (AccountRequest::Disable { account: id(named) }, "is disabled: its calls are refused from now on")
+        AccountCommand::Revoke(AccountRoleArguments { account, role }) => {
+            (AccountRequest::Revoke { account: account.clone(), role: *role }, "does not have the alert role any more")
         }
-        AccountCommand::Enable(named) => (AccountRequest::Enable { account: id(named) }, "is enabled"),
-        AccountCommand::Remove(named) => {
-            (AccountRequest::Remove { account: id(named) }, "is removed, including its name and keys")
+        AccountCommand::Disable(AccountArguments { account }) => {
+            (AccountRequest::Disable { account: account.clone() }, "is disabled: its calls are refused from now on")
+        }
+        AccountCommand::Enable(AccountArguments { account }) => {
+            (AccountRequest::Enable { account: account.clone() }, "is enabled")
+        }
+        AccountCommand::Remove(AccountArguments { account }) => {
+            (AccountRequest::Remove { account: account.clone() }, "is removed, including its name and keys")
         }
     };
-    let answer: AccountList = client.post("/v1/accounts", &order)?;
-    output.finish(&answer, |answer| outcome(done, answer))
+
+    let answer: AccountList = client.post("/v1/accounts", &request)?;
+    output.finish(&answer, |answer| outcome(confirmation, answer))
 }
 
+/// Builds the request that adds an account, reading its client certificate if one is given.
 fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
-    let certificate =
-        arguments.certificate.as_deref().map(|path| files::read(path, CERTIFICATE_BYTES_MAX)).transpose()?;
+    let certificate = match &arguments.certificate {
+        Some(path) => Some(files::read(path, CERTIFICATE_BYTES_MAX)?),
+        None => None,
+    };
+
+    // The hub's own organisation applies need-to-know internally.
+    let is_own_organisation = matches!(arguments.kind, AccountKind::Organisation | AccountKind::Person);
+
     Ok(AccountRequest::Add {
         name: arguments.name.clone(),
         kind: arguments.kind,
@@ -208,9 +218,7 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
             public_body: arguments.public_body,
         },
         cleared: arguments.cleared,
-        // The hub's own organisation applies need-to-know internally.
-        need_to_know: arguments.need_to_know
-            || [AccountKind::Organisation, AccountKind::Person].contains(&arguments.kind),
+        need_to_know: arguments.need_to_know || is_own_organisation,
         groups: arguments.group.clone(),
         certificate: certificate.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
         publishes: arguments.publishes,
@@ -224,9 +232,9 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
     })
 }
 
-fn outcome(done: &str, answer: &AccountList) -> String {
+fn outcome(confirmation: &str, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
-    let mut text = format!("Account {} ({}) {done}.\n", account.id, clean(&account.name));
+    let mut text = format!("Account {} ({}) {confirmation}.\n", account.id, clean(&account.name));
     if let Some(key) = &answer.key {
         let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
         text.push_str(&format!(
@@ -244,6 +252,7 @@ fn list(client: &ControlClient, arguments: &AccountListArguments, output: Output
         .with("limit", *limit)
         .with("offset", *offset);
     let answer: AccountList = client.get_with("/v1/accounts", query)?;
+
     let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
     output.finish(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
         (0, None | Some(0), _) if is_filtered => "No account matches.\n".to_owned(),
@@ -275,21 +284,24 @@ fn rows(answer: &AccountList) -> String {
 
 /// Summarises an account: the strictest TLP level that it may read, its groups, permissions and roles.
 fn rights(account: &AccountSummary) -> String {
-    let tlp = match (account.kind, account.cleared, account.need_to_know) {
-        (AccountKind::Organisation, ..) if account.assistant => "TLP:AMBER",
-        (AccountKind::Person, true, _) => "TLP:RED",
-        (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",
-        (AccountKind::Officer, ..) => return "proposals".to_owned(),
-        (AccountKind::Auditor, ..) => return "access log".to_owned(),
-        (AccountKind::Constituent, _, true) => "TLP:AMBER",
-        (AccountKind::Constituent, _, false) => "TLP:GREEN",
+    let tlp = match account.kind {
+        AccountKind::Organisation if account.assistant => "TLP:AMBER",
+        AccountKind::Person if account.cleared => "TLP:RED",
+        AccountKind::Person | AccountKind::Organisation => "TLP:AMBER+STRICT",
+        AccountKind::Constituent if account.need_to_know => "TLP:AMBER",
+        AccountKind::Constituent => "TLP:GREEN",
+        // These accounts read no threat intelligence.
+        AccountKind::Officer => return "proposals".to_owned(),
+        AccountKind::Auditor => return "access log".to_owned(),
     };
+
     let groups = &account.groups;
     let groups = if groups.is_empty() {
         String::new()
     } else {
         format!("; groups {}", Vec::from_iter(groups.clone()).join(", "))
     };
+
     let writes = match (account.publishes, account.contributes) {
         (true, _) => "; publishes",
         (false, true) => "; contributes",
@@ -299,5 +311,6 @@ fn rights(account: &AccountSummary) -> String {
     let alerts = if account.alerts { "; alerts" } else { "" };
     let assistant = if account.assistant { "; assistant" } else { "" };
     let assets = account.assets.map(|count| format!("; {}", counted(count, "asset"))).unwrap_or_default();
+
     format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}")
 }

@@ -52,9 +52,10 @@ pub struct ExportArguments {
     out: Option<PathBuf>,
 }
 
+/// Imports accounts from a table, and writes their new API keys to a private file.
 pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output: Output) -> CommandResult {
     let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
-    let path = arguments.keys_out.as_path();
+    let keys_path = arguments.keys_out.as_path();
     let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
     let send = |dry_run: bool| {
         let query = QueryStringBuilder::of("dry_run", Some(dry_run))
@@ -64,21 +65,31 @@ pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output
             .with("ignore_columns", Some(ignored.join(",")));
         client.upload::<ImportReport>("/v1/accounts/import", query, table.clone())
     };
+
+    // Always begin with a dry run, which tells whether the import will generate keys.
     let mut report = send(true)?;
     if !arguments.dry_run {
         // The hub returns each key only once, so create the output file before it generates any.
-        let file = (report.keys > 0).then(|| create(path)).transpose()?;
+        let key_file = if report.keys > 0 { Some(create(keys_path)?) } else { None };
         let outcome = send(false);
-        if file.is_some() && !outcome.as_ref().is_ok_and(|report| report.keys > 0) {
+
+        let has_keys = outcome.as_ref().is_ok_and(|report| report.keys > 0);
+        if key_file.is_some() && !has_keys {
             // If the removal fails, the next import reports the leftover file.
-            let _ = std::fs::remove_file(path);
+            let _ = std::fs::remove_file(keys_path);
         }
+
         report = outcome?;
-        if report.keys > 0 {
-            save_keys(file.map_or_else(|| create(path), Ok)?, path, &mut report)?;
+        if has_keys {
+            let key_file = match key_file {
+                Some(file) => file,
+                None => create(keys_path)?,
+            };
+            save_keys(key_file, keys_path, &mut report)?;
         }
     }
-    finish_registration(client, output, &report, described(&report, path), &report.products)
+
+    finish_registration(client, output, &report, described(&report, keys_path), &report.products)
 }
 
 pub(super) fn export(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
@@ -111,22 +122,28 @@ fn save_keys(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(
     })
 }
 
-fn described(report: &ImportReport, keys: &Path) -> String {
+/// Renders the totals of an import, the first changed accounts, and where their keys were written.
+fn described(report: &ImportReport, keys_path: &Path) -> String {
     let ImportReport { created, updated, unchanged, .. } = report;
-    let start = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
+    let heading = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
+
     let mut table = Table::new(2);
     for account in report.accounts.iter().take(LISTED_MAX) {
         let line = format!("line {}", account.line);
         let change = if account.created { "new" } else { "updated" };
         table.row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
     }
-    let mut lines = vec![format!("{start}: {created} new, {updated} updated, {unchanged} unchanged.")];
+
+    let mut lines = vec![format!("{heading}: {created} new, {updated} updated, {unchanged} unchanged.")];
     lines.extend(table.render().lines().map(str::to_owned));
-    let more = report.accounts.len().saturating_sub(LISTED_MAX);
-    lines.extend((more > 0).then(|| format!("  and {more} more")));
+    let unlisted = report.accounts.len().saturating_sub(LISTED_MAX);
+    if unlisted > 0 {
+        lines.push(format!("  and {unlisted} more"));
+    }
+
     if report.keys > 0 && !report.dry_run {
         let count = counted(report.keys, "API key");
-        let file = clean(&keys.display().to_string());
+        let file = clean(&keys_path.display().to_string());
         lines.push(format!(
             "Wrote {count} to {file}. Pass them on and delete the file: the hub stores only their hashes."
         ));
@@ -135,6 +152,7 @@ fn described(report: &ImportReport, keys: &Path) -> String {
         let count = counted(report.without_assets, "account");
         lines.push(format!("warning: {count} with a need to know and without assets will see every victim"));
     }
+
     lines.join("\n")
 }
 

@@ -17,35 +17,45 @@ pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestC
 }
 
 fn read(path: &Path) -> Result<Vec<PolicyTestCase>, CaseFileError> {
-    let cannot = |source| SourceError::Read { path: path.to_owned(), source };
+    let read_error = |source| SourceError::Read { path: path.to_owned(), source };
     let mut text = String::new();
-    let file = File::open(path).map_err(cannot)?;
-    file.take(CASE_FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(cannot)?;
+    let file = File::open(path).map_err(read_error)?;
+    file.take(CASE_FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(read_error)?;
     parse(&text).map_err(|fault| CaseFileError::Fault { path: path.to_owned(), fault: Box::new(fault) })
 }
 
+/// Parses the `[[case]]` tables of a TOML file. Each case inherits the file's top-level keys.
 fn parse(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
     if text.len() > CASE_FILE_BYTES_MAX {
         return Err(CaseSyntaxError::TooLong);
     }
-    let mut shared = json(toml::Value::Table(text.parse::<toml::Table>()?));
-    let cases = shared.as_object_mut().and_then(|table| table.remove("case"));
-    let (Value::Object(shared), Some(Value::Array(cases))) = (shared, cases) else {
+
+    let Value::Object(mut shared) = json(toml::Value::Table(text.parse::<toml::Table>()?)) else {
+        return Err(CaseSyntaxError::Empty);
+    };
+    let Some(Value::Array(tables)) = shared.remove("case") else {
         return Err(CaseSyntaxError::Empty);
     };
     if let Some(key) = shared.keys().find(|key| !SHARED.contains(&key.as_str())) {
         return Err(CaseSyntaxError::Top(key.clone()));
     }
-    let case = |(number, case): (usize, Value)| {
-        let mut whole = shared.clone();
-        if let Value::Object(own) = case {
-            add(&mut whole, own);
+
+    let mut cases = Vec::new();
+    for (index, table) in tables.into_iter().enumerate() {
+        let mut merged = shared.clone();
+        if let Value::Object(own) = table {
+            add(&mut merged, own);
         }
-        let what = whole.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let invalid = |source| CaseSyntaxError::Case { number: number + 1, what, source: Box::new(source) };
-        PolicyTestCase::read(&whole).map_err(invalid)
-    };
-    cases.into_iter().enumerate().map(case).collect()
+
+        match PolicyTestCase::read(&merged) {
+            Ok(case) => cases.push(case),
+            Err(source) => {
+                let what = merged.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
+                return Err(CaseSyntaxError::Case { number: index + 1, what, source: Box::new(source) });
+            }
+        }
+    }
+    Ok(cases)
 }
 
 /// Recursively merges a case's keys over the shared keys.

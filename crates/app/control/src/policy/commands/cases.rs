@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::arguments::PolicyCheckArguments;
 use super::case_file;
-use super::check::{below, text as mistakes};
+use super::check::{below, render_check_report};
 use crate::explain;
 
 #[derive(Debug, Serialize)]
@@ -38,33 +38,40 @@ struct PolicyCaseResult {
     inputs: BTreeMap<String, Value>,
 }
 
+/// Checks the policies for mistakes, and runs the test cases beside them. Succeeds only if there are cases and all
+/// pass.
 pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
     let mut bundles = below(arguments)?;
     let layer = arguments.layer.into();
+
     let checked = check(&source, layer, &bundles)?;
     if !checked.is_ok() {
-        output.print(&checked, mistakes);
+        output.print(&checked, render_check_report);
         return Ok(ExitCode::Failure);
     }
+
     bundles.push(source.bundle("tested", 1, layer));
     let engine = Engine::with_bundles(&bundles)?;
     let directory = directory_of(&arguments.policies);
-    let mut rules: BTreeSet<&str> = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
+
+    // A rule counts as tested once it takes part in the decision of a case.
+    let mut untested_rules: BTreeSet<&str> = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
     let mut cases = Vec::new();
-    for (file, found) in case_file::read_all(directory)? {
-        for case in found {
+    for (file, file_cases) in case_file::read_all(directory)? {
+        for case in file_cases {
             let decision = engine.decide(&case.input);
-            rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
+            untested_rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
             cases.push(asked(&engine, &file, &case, &decision));
         }
     }
+
     let passed = cases.iter().filter(|case| case.passed).count();
     let failed = cases.len() - passed;
-    let is_fine = passed > 0 && failed == 0;
-    let untested = rules.into_iter().map(str::to_owned).collect();
+    let is_success = passed > 0 && failed == 0;
+    let untested = untested_rules.into_iter().map(str::to_owned).collect();
     output.print(&PolicyTestReport { cases, passed, failed, untested }, text);
-    Ok(if is_fine { ExitCode::Ok } else { ExitCode::Failure })
+    Ok(if is_success { ExitCode::Ok } else { ExitCode::Failure })
 }
 
 /// The directory that contains a policy's test cases. The parent of a bare file name is empty, and means `.`.
@@ -77,7 +84,7 @@ fn asked(engine: &Engine, file: &Path, case: &PolicyTestCase, decision: &Decisio
     let rule = decision.rule().map(|rule| rule.id.clone());
     let found = ExpectedDecision {
         outcome: decision.outcome,
-        obligations: Some(decision.obligations.clone()).filter(|_| case.expected.obligations.is_some()),
+        obligations: if case.expected.obligations.is_some() { Some(decision.obligations.clone()) } else { None },
         rule,
     };
     PolicyCaseResult {

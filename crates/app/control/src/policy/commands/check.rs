@@ -15,7 +15,7 @@ use crate::policy::types::PolicyResponse;
 pub fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
     let checked = check(&source, arguments.layer.into(), &below(arguments)?)?;
-    output.print(&checked, text);
+    output.print(&checked, render_check_report);
     Ok(if checked.is_ok() { ExitCode::Ok } else { ExitCode::Failure })
 }
 
@@ -42,7 +42,7 @@ fn print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: 
         && is_wanted(&checked)
     {
         // If stderr is closed, there is nowhere to report that.
-        let _ = io::stderr().lock().write_all(text(&checked).as_bytes());
+        let _ = io::stderr().lock().write_all(render_check_report(&checked).as_bytes());
     }
 }
 
@@ -55,7 +55,7 @@ fn agreed(client: &ControlClient) -> Option<PolicyBundle> {
     })
 }
 
-pub(super) fn text(checked: &PolicyCheckReport) -> String {
+pub(super) fn render_check_report(checked: &PolicyCheckReport) -> String {
     let text: String = checked.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
     let count = |severity| checked.findings.iter().filter(|finding| finding.severity == severity).count();
     let summary = match (count(Severity::Error), count(Severity::Warning)) {

@@ -28,8 +28,8 @@ pub(super) fn show(client: &ControlClient, layer: Option<Layer>, output: Output)
     let Some(layer) = layer else {
         return output.finish(&answer, text::in_force);
     };
-    let is_it = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
-    let bundle = answer.bundles.iter().find(is_it).ok_or(CommandError::NoPolicy(layer.name()))?;
+    let is_of_layer = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
+    let bundle = answer.bundles.iter().find(is_of_layer).ok_or(CommandError::NoPolicy(layer.name()))?;
     output.finish(bundle, text::text)
 }
 

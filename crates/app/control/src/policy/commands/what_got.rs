@@ -19,12 +19,13 @@ pub(super) fn run(client: &ControlClient, arguments: &ImpactArguments, output: O
 fn text(answer: &ImpactResponse) -> String {
     let mut table = Table::headed(0, &["object", "version", "released", "units"]);
     let mut releases: Vec<_> = answer.releases.iter().collect();
-    releases.sort_by_key(|one| std::cmp::Reverse(one.at));
-    for one in &releases {
-        let markings: Vec<String> = one.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
-        table.row([&one.uuid, &one.version.to_string(), &time(one.at), &markings.join(", ")]);
+    releases.sort_by_key(|release| std::cmp::Reverse(release.at));
+    for release in &releases {
+        let markings: Vec<String> = release.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
+        table.row([&release.uuid, &release.version.to_string(), &time(release.at), &markings.join(", ")]);
     }
-    let objects = releases.iter().map(|one| &one.uuid).collect::<BTreeSet<_>>().len();
+
+    let objects = releases.iter().map(|release| &release.uuid).collect::<BTreeSet<_>>().len();
     let country = &answer.country;
     let domain = &answer.domain;
     let since = time(answer.since);

@@ -7,7 +7,7 @@ mod table;
 
 use cresset_analysis::lookup::is_text;
 use cresset_api::client::ControlClient;
-use cresset_api::{CommandResult, ExitCode, Output, files};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_hub::catalog::unreadable;
 use cresset_provenance::unreadable::UnreadableCounts;
 use serde::Serialize;
@@ -30,6 +30,7 @@ struct SearchOutput {
     explanations: Vec<BlockListExplanation>,
 }
 
+/// Runs `cresset search`: by words and filters, as a table of values, or value by value.
 pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
     if arguments.conditions != SearchFilterArguments::default() {
         return objects::run(client, arguments, output);
@@ -37,48 +38,75 @@ pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) 
     if arguments.table || arguments.csv || (arguments.account.is_some() && !arguments.explain) {
         return table::run(client, arguments, output);
     }
+
     let mut values = arguments.values.clone();
     if let Some(file) = &arguments.file {
         let list = files::read_list(file, LIST_BYTES_MAX)?;
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
-    let mut answer = ValueSearchResults { values: Vec::new(), indexing: false };
+
+    let result = search_values(client, &values, arguments)?;
+    if result.response.found.indexing {
+        eprintln!("{INDEXING}");
+    }
+    output.print(&result, render_output);
+
+    if result.response.found.values.iter().any(|value| !value.objects.is_empty()) {
+        return Ok(ExitCode::Ok);
+    }
+    if !output.json && arguments.values.iter().any(|value| is_text(value)) {
+        eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
+    }
+
+    // An unreadable object may hold a value, so the hub cannot say that it has none.
+    if result.response.unreadable_objects > 0 {
+        return Ok(ExitCode::Integrity);
+    }
+    Ok(ExitCode::NotFound)
+}
+
+/// Searches for the values in as many requests as the hub's limit requires, and joins the results.
+fn search_values(
+    client: &ControlClient,
+    values: &[String],
+    arguments: &SearchArguments,
+) -> Result<SearchOutput, CommandError> {
+    let mut found = ValueSearchResults { values: Vec::new(), indexing: false };
     let mut unreadable_objects = 0;
     let mut explanations = Vec::new();
-    for values in values.chunks(VALUES_MAX) {
-        let order = ValueSearchRequest { values: values.to_vec(), limit: arguments.limit };
-        let response: SearchResponse = client.post("/v1/search", &order)?;
+
+    for chunk in values.chunks(VALUES_MAX) {
+        let request = ValueSearchRequest { values: chunk.to_vec(), limit: arguments.limit };
+        let response: SearchResponse = client.post("/v1/search", &request)?;
+        found.values.extend(response.found.values);
+        found.indexing |= response.found.indexing;
+        // Every response counts the whole store, so the counts are not added up.
         unreadable_objects = response.unreadable_objects;
-        answer.values.extend(response.found.values);
-        answer.indexing |= response.found.indexing;
+
         if arguments.explain {
-            let account = arguments.account.clone();
-            let min_score = arguments.min_score.unwrap_or(0);
-            let order = BlockListExplainRequest { values: order.values, limit: order.limit, account, min_score };
-            let listing: BlockListExplainResponse = client.post("/v1/search/explain", &order)?;
+            let explain_request = BlockListExplainRequest {
+                values: request.values,
+                limit: request.limit,
+                account: arguments.account.clone(),
+                min_score: arguments.min_score.unwrap_or(0),
+            };
+            let listing: BlockListExplainResponse = client.post("/v1/search/explain", &explain_request)?;
             explanations.extend(listing.explanations);
         }
     }
-    if answer.indexing {
-        eprintln!("{INDEXING}");
+
+    Ok(SearchOutput { response: SearchResponse { found, unreadable_objects }, explanations })
+}
+
+fn render_output(result: &SearchOutput) -> String {
+    let mut rendered = text::text(&result.response.found);
+    rendered.extend(result.explanations.iter().map(text::explanation));
+
+    let counts = UnreadableCounts { objects: result.response.unreadable_objects, documents: 0 };
+    if let Some(loss) = unreadable::summary(counts) {
+        rendered += &format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n");
     }
-    let is_found = answer.values.iter().any(|value| !value.objects.is_empty());
-    let loss = unreadable::summary(UnreadableCounts { objects: unreadable_objects, documents: 0 });
-    let warning =
-        loss.map(|loss| format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n")).unwrap_or_default();
-    let response = SearchResponse { found: answer, unreadable_objects };
-    output.print(&SearchOutput { response, explanations }, |printed| {
-        let explained: String = printed.explanations.iter().map(text::explanation).collect();
-        format!("{}{explained}{warning}", text::text(&printed.response.found))
-    });
-    if !is_found && !output.json && arguments.values.iter().any(|value| is_text(value)) {
-        eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
-    }
-    Ok(match (is_found, unreadable_objects) {
-        (true, _) => ExitCode::Ok,
-        (false, 0) => ExitCode::NotFound,
-        (false, _) => ExitCode::Integrity,
-    })
+    rendered
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use super::arguments::SearchArguments;
 use super::outcome::{INDEXING, conclude};
 use crate::list::commands::{columns, heading, marked, minute};
 
+/// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
 pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
     let conditions = &arguments.conditions;
     let request = SearchRequest {
@@ -34,13 +35,16 @@ pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: O
     };
     let page: SearchPage =
         client.post(OBJECTS_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+
     if page.indexing {
         eprintln!("{INDEXING}");
     }
     for note in &page.ambiguous {
         eprintln!("note: {}", clean(note));
     }
+
     if arguments.csv {
+        // Notes go to standard error, so that standard output is valid CSV.
         eprint!("{}{}", widening(&page), continuation(&page));
         Output { json: false }.print(&page, SearchPage::to_csv);
     } else {
@@ -49,6 +53,7 @@ pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: O
             eprintln!("hint: the latest to arrive come first; `--sort relevance` lists the best matches first");
         }
     }
+
     Ok(conclude(!page.hits.is_empty(), page.incomplete))
 }
 
