@@ -41,7 +41,9 @@ impl FileKind {
     /// The kind of these bytes, if it is a known one.
     pub fn of(bytes: &[u8]) -> Option<Self> {
         use FileKind::*;
-        [
+
+        // The first match wins, so `Text` comes last: certificates and consortium ids are text too.
+        let candidates = [
             Empty,
             Certificate,
             RevocationList,
@@ -59,9 +61,8 @@ impl FileKind {
             Packet,
             ConsortiumId,
             Text,
-        ]
-        .into_iter()
-        .find(|kind| kind.fits(bytes))
+        ];
+        candidates.into_iter().find(|kind| kind.fits(bytes))
     }
 
     /// Whether the bytes have the form of this kind.
@@ -72,6 +73,8 @@ impl FileKind {
             Self::Roster => RosterFile::from_bytes(bytes).is_ok(),
             Self::RosterProposal => decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).is_ok(),
             Self::RosterSignature => decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX).is_ok(),
+
+            // Signed files have similar outer forms, so the body inside must decode too.
             Self::EnrolmentRequest => EnrolmentRequest::from_bytes(bytes)
                 .is_ok_and(|outer| decode::<EnrolmentBody>(&outer.body, ENROLMENT_BYTES_MAX).is_ok()),
             Self::AssociateRequest => AssociateRequest::from_bytes(bytes).is_ok(),
@@ -82,6 +85,7 @@ impl FileKind {
                 .is_ok_and(|outer| decode::<ApprovalBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
             Self::Suspension => SignedSuspension::from_bytes(bytes)
                 .is_ok_and(|outer| decode::<SuspensionBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
+
             Self::Welcome => WelcomeBundle::from_bytes(bytes).is_ok(),
             Self::Packet => Packet::has_header(bytes),
             Self::ConsortiumId => str::from_utf8(bytes).is_ok_and(|text| read_consortium_id(text).is_ok()),

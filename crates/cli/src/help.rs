@@ -63,17 +63,16 @@ impl HelpLayout {
 
     fn overview(&self, command: &Command) -> String {
         let width = visible(command).map(|sub| sub.get_name().len()).max().unwrap_or_default();
-        let section = |heading: &str, commands: Vec<&Command>| {
-            let line = |sub: &Command| {
-                let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
-                format!("  {:<width$}  {about}\n", sub.get_name())
-            };
-            format!("{heading}:\n{}\n", commands.into_iter().map(line).collect::<String>())
-        };
-        let named = |names: &[&str]| names.iter().filter_map(|name| command.find_subcommand(name)).collect();
-        let groups: String = self.groups.iter().map(|(heading, names)| section(heading, named(names))).collect();
-        let rest = if self.groups.is_empty() { "Commands" } else { "Other" };
-        groups + &section(rest, visible(command).filter(|sub| !self.is_grouped(sub)).collect())
+
+        let mut text = String::new();
+        for (heading, names) in self.groups {
+            let commands: Vec<&Command> = names.iter().filter_map(|name| command.find_subcommand(name)).collect();
+            text += &render_section(heading, &commands, width);
+        }
+
+        let ungrouped: Vec<&Command> = visible(command).filter(|sub| !self.is_grouped(sub)).collect();
+        let heading = if self.groups.is_empty() { "Commands" } else { "Other" };
+        text + &render_section(heading, &ungrouped, width)
     }
 
     fn examples_of(&self, path: &str) -> Vec<&'static str> {
@@ -102,6 +101,16 @@ impl HelpLayout {
         }
         visible(command).for_each(|sub| self.find_missing_examples(&path, sub, problems));
     }
+}
+
+/// Lists commands under a heading, with their names padded to `width`.
+fn render_section(heading: &str, commands: &[&Command], width: usize) -> String {
+    let mut lines = String::new();
+    for command in commands {
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        lines += &format!("  {:<width$}  {about}\n", command.get_name());
+    }
+    format!("{heading}:\n{lines}\n")
 }
 
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {

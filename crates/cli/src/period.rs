@@ -26,17 +26,27 @@ impl Period {
         if text.len() == "2026".len() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Self::calendar(&format!("{text}-01-01"), Span::new().years(1));
         }
-        let month = || Self::calendar(&format!("{text}-01"), Span::new().months(1));
-        let second = || {
-            let ago = || Some(UnixSeconds(now.0.saturating_sub(duration(text)?)));
-            time(text).or_else(ago).map(|second| Self { start: second, end: second })
+        if let Some(day) = Self::calendar(text, Span::new().days(1)) {
+            return Some(day);
+        }
+        if let Some(month) = Self::calendar(&format!("{text}-01"), Span::new().months(1)) {
+            return Some(month);
+        }
+
+        let second = match time(text) {
+            Some(second) => second,
+            None => UnixSeconds(now.0.saturating_sub(duration(text)?)),
         };
-        Self::calendar(text, Span::new().days(1)).or_else(month).or_else(second)
+        Some(Self { start: second, end: second })
     }
 
     fn calendar(first_day: &str, length: Span) -> Option<Self> {
         // The parser of dates would ignore a time of day.
-        let first: Date = first_day.parse().ok().filter(|_| first_day.len() <= "2026-03-31".len())?;
+        if first_day.len() > "2026-03-31".len() {
+            return None;
+        }
+
+        let first: Date = first_day.parse().ok()?;
         let midnight = |day: Date| {
             let seconds = day.duration_since(Date::constant(1970, 1, 1)).as_secs();
             u64::try_from(seconds).unwrap_or(0)
