@@ -9,6 +9,7 @@ use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
 use cresset_policy::ClientKind;
+use cresset_protocol::ids::ObjectVersion;
 
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden};
@@ -36,8 +37,11 @@ const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, an
 )]
 pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
     let work = async move {
-        let Upload { writer, is_brief, body, _permit, .. } = upload;
-        let _permit = _permit.filter(|_| body.len() > SMALL_BYTES_MAX);
+        let Upload { writer, is_brief, body, mut _permit, .. } = upload;
+        if body.len() <= SMALL_BYTES_MAX {
+            _permit = None;
+        }
+
         let pending = import(&api, &writer, body).await?;
         let saved = save(&api, &writer, pending).await?;
         respond(&api, &writer, saved, is_brief).await
@@ -45,20 +49,25 @@ pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
     run_to_completion(work).await
 }
 
+/// Parses a new event, checks that `writer` may use its UUID, and returns it locked and ready to save.
 async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
     let now = api.hub.now();
-    let spare = random_uuid();
-    let shared = api.clone();
+    let spare_uuid = random_uuid();
+    let state = api.clone();
+
     let work = move |reader: &EventReader<'_>| {
         let account = reader.account;
-        let own = organisation_of(account);
+        let organisation = organisation_of(account);
+
+        // Only an organisation's account may name another creator.
         let creator = match account.kind {
-            ClientKind::Organisation => Creator::IfUnnamed(&own),
-            _ => Creator::Always(&own),
+            ClientKind::Organisation => Creator::IfUnnamed(&organisation),
+            _ => Creator::Always(&organisation),
         };
+
         // As in MISP, each event that is added without a UUID is a new one.
         let body = intake::normalise(body, None)?.document;
-        let event = Contribution::read(body, creator, spare, now)?;
+        let event = Contribution::read(body, creator, spare_uuid, now)?;
         let Contribution { uuid, version, title, is_published, document } = event;
         if is_annotation_event(&uuid) {
             return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
@@ -66,42 +75,68 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         if is_converted_copy(&uuid, &document) {
             return Err(forbidden(CONVERTED));
         }
-        let _lock = shared.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
+
+        let _lock = state.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
         if reader.with_other_formats().current(EventName::Uuid(uuid))?.is_some() {
             return Err(ApiError::event_exists(&uuid));
         }
+
         // Accept the UUID even if another organisation's hidden event has it: an error would reveal that event.
-        let known = reader.own_contribution(EventName::Uuid(uuid))?;
-        let withdrawn = known.as_ref().map_or(Ok(None), |entry| shared.contributions.withdrawn_version(entry))?;
-        let before = match (&known, withdrawn) {
-            (Some(ContributionEntry { contribution: own, .. }), Some(withdrawn))
-                if own.state == ContributionStatus::Published =>
-            {
-                // Reject the withdrawn version, which a MISP server would otherwise push again automatically.
-                if version <= withdrawn {
-                    let is_known = own.account == account.id;
-                    return Err(forbidden(if is_known { WITHDRAWN } else { NOT_SAVED }));
-                }
-                Some(crate::contributions::Contribution { replaces: Some(withdrawn), ..own.clone() })
-            }
-            _ => None,
+        let previous = match reader.own_contribution(EventName::Uuid(uuid))? {
+            Some(entry) => check_uuid_reuse(reader, entry, version)?,
+            None => None,
         };
-        let is_colleagues = match known.filter(|_| before.is_none()) {
-            Some(entry) => {
-                entry.contribution.state != ContributionStatus::Published || shared.contributions.is_taken(&uuid)?
-            }
-            None => false,
-        };
-        if is_colleagues {
+
+        // A server pushes custom clusters ahead of the events that are tagged with them.
+        let mut clusters = Revision::default();
+        clusters.attach_clusters(&document, None, &|tag| state.events.clusters.get(&organisation.uuid, tag))?;
+        let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
+
+        Ok(PendingVersion {
+            event: uuid,
+            version,
+            title,
+            is_published,
+            document,
+            before: previous,
+            authors: vec![account.id],
+            source_version: None,
+            _lock,
+        })
+    };
+
+    api.read(writer, work).await
+}
+
+/// Checks that a new event may take the UUID of `entry`, an earlier contribution of the caller's organisation.
+///
+/// Returns that contribution if it was withdrawn, in which case the new event replaces it.
+fn check_uuid_reuse(
+    reader: &EventReader<'_>,
+    entry: ContributionEntry,
+    version: ObjectVersion,
+) -> Result<Option<crate::contributions::Contribution>> {
+    let contributions = reader.contributions();
+    let withdrawn = contributions.withdrawn_version(&entry)?;
+    let mut previous = entry.contribution;
+
+    // Never overwrite a colleague's event that is hidden from the caller.
+    if previous.state != ContributionStatus::Published {
+        return Err(forbidden(NOT_SAVED));
+    }
+    let Some(withdrawn) = withdrawn else {
+        if contributions.is_taken(&previous.event)? {
             return Err(forbidden(NOT_SAVED));
         }
-        let mut clusters = Revision::default();
-        clusters.attach_clusters(&document, None, &|tag| shared.events.clusters.get(&own.uuid, tag))?;
-        let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
-        let event = uuid;
-        let authors = vec![account.id];
-        let source_version = None;
-        Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
+        return Ok(None);
     };
-    api.read(writer, work).await
+
+    // Reject the withdrawn version, which a MISP server would otherwise push again automatically.
+    if version <= withdrawn {
+        let is_submitter = previous.account == reader.account.id;
+        return Err(forbidden(if is_submitter { WITHDRAWN } else { NOT_SAVED }));
+    }
+
+    previous.replaces = Some(withdrawn);
+    Ok(Some(previous))
 }

@@ -49,20 +49,22 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams
     let work = move |reader: &EventReader<'_>| {
         let rules = params::one_or_many(&rules).iter().filter_map(Value::as_str);
         let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
+
         let mut versions = AnalystDataVersions::new();
         let reader = reader.passed_on();
-        reader.each_annotation(ListingScope::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
-            let names =
-                ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
+        reader.each_annotation(ListingScope::Published, &|kind, _| kind.is_analyst_data(), &mut |annotation| {
+            let names = ["name", "uuid"]
+                .map(|key| annotation.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
             let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
             if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
-                let of_kind = versions.entry(one.own.kind.key().to_owned()).or_default();
-                of_kind.insert(one.own.uuid.hyphenated(), one.modified());
+                let of_kind = versions.entry(annotation.own.kind.key().to_owned()).or_default();
+                of_kind.insert(annotation.own.uuid.hyphenated(), annotation.modified());
             }
             ControlFlow::Continue(())
         })?;
         Ok(versions)
     };
+
     api.read_bulk(&caller, work).await.map(Json)
 }
 
@@ -81,16 +83,18 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
     let work = move |reader: &EventReader<'_>| {
         let is_wanted =
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
+
         let mut lines = Vec::new();
         let mut bytes = 0;
-        reader.passed_on().each_annotation(ListingScope::Published, &is_wanted, &mut |one| {
-            let line = json!({ kind.key(): one.into_portable() });
+        reader.passed_on().each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
+            let line = json!({ kind.key(): annotation.into_portable() });
             bytes += line.to_string().len();
             lines.push(line);
             if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
     };
+
     api.read(&caller, work).await.map(Json)
 }
 
@@ -117,33 +121,47 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<AnalystDataVersions>> {
-    let invalid = || {
-        ApiError::bad_request(format!(
-            "The body must list modification times by type and UUID, in at most {OFFERED_BYTES_MAX} bytes."
-        ))
-    };
-    let mut offered: AnalystDataVersions = match upload.body.trim_ascii() {
-        // PHP encodes an empty object as `[]`.
-        b"[]" => AnalystDataVersions::new(),
-        body if body.len() > OFFERED_BYTES_MAX => return Err(invalid()),
-        body => serde_json::from_slice(body).map_err(|_| invalid())?,
-    };
+    let mut offered = parse_offer(&upload.body)?;
+
     let work = move |reader: &EventReader<'_>| {
         let queue = &reader.contributions().queue;
         let organisation = reader.account.organisation.uuid;
+
+        // Strike from the offer what the hub does not need.
         reader.each_annotation(ListingScope::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
-            let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
             let uuid = known.own.uuid.hyphenated();
             if let Some(offers) = offered.get_mut(known.own.kind.key())
-                && offers.get(&uuid).is_some_and(|time| *time <= known.modified() || !is_own())
+                && let Some(offered_time) = offers.get(&uuid)
             {
-                offers.remove(&uuid);
+                // An existing item can be updated only by the organisation that submitted it.
+                let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
+                let is_newer = *offered_time > known.modified();
+                if !is_newer || !is_own() {
+                    offers.remove(&uuid);
+                }
             }
             ControlFlow::Continue(())
         })?;
         Ok(offered)
     };
+
     api.read(&upload.writer, work).await.map(Json)
+}
+
+/// Parses the list of analyst data that a server offers to push.
+fn parse_offer(body: &[u8]) -> Result<AnalystDataVersions> {
+    let invalid = || {
+        ApiError::bad_request(format!(
+            "The body must list modification times by type and UUID, in at most {OFFERED_BYTES_MAX} bytes."
+        ))
+    };
+
+    match body.trim_ascii() {
+        // PHP encodes an empty object as `[]`.
+        b"[]" => Ok(AnalystDataVersions::new()),
+        body if body.len() > OFFERED_BYTES_MAX => Err(invalid()),
+        body => serde_json::from_slice(body).map_err(|_| invalid()),
+    }
 }
 
 /// Imports a note, opinion or relationship that a server pushes; it is shared as far as its subject and its distribution allow.
@@ -159,11 +177,12 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
         let body: Fields = params::parse(&upload.body)?;
         let wrapped =
             ElementKind::ANALYST_DATA.into_iter().find_map(|kind| Some((kind, body.get(kind.key())?.as_object()?)));
-        let (kind, given) =
+        let (kind, fields) =
             wrapped.ok_or_else(|| ApiError::bad_request("The body has no `Note`, `Opinion` or `Relationship`."))?;
-        let subject =
-            (subject_kind(given.get("object_type").and_then(Value::as_str))?, uuid_in(given.get("object_uuid")));
-        store_all(&api, &upload, kind, given.clone(), (subject.0, subject.1.ok_or_else(no_subject)?), true).await?;
+        let subject_type = subject_kind(fields.get("object_type").and_then(Value::as_str))?;
+        let subject = uuid_in(fields.get("object_uuid")).ok_or_else(no_subject)?;
+
+        store_all(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
         Ok(success(uri.path(), "Analyst Data imported."))
     };
     run_to_completion(work).await
@@ -242,75 +261,105 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     run_to_completion(work).await
 }
 
+/// A note, opinion or relationship from a request.
+struct AnalystItem {
+    kind: ElementKind,
+    fields: Fields,
+    /// The element that the item refers to.
+    subject: (ElementKind, ObjectUuid),
+}
+
+/// Saves an item and then each reply that is nested in it. Returns the item's UUID.
 async fn store_all(
     api: &Arc<ApiState>,
     upload: &Upload,
     kind: ElementKind,
-    given: Fields,
+    fields: Fields,
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
 ) -> Result<ObjectUuid> {
-    let mut all = vec![(kind, given, subject)];
-    let mut next = 0;
-    while let Some((kind, given, _)) = all.get_mut(next) {
-        let parent = (*kind, uuid_in(given.get("uuid")).unwrap_or_else(random_uuid));
-        given.insert("uuid".into(), parent.1.hyphenated().into());
-        let nested = ElementKind::ANALYST_DATA.map(|kind| (kind, given.remove(kind.key())));
-        for (kind, list) in nested {
-            let replies = list.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_object);
-            // A reply with an `id` was served to the client, and is not new.
-            all.extend(
-                replies.filter(|reply| is_push || !reply.contains_key("id")).map(|reply| (kind, reply.clone(), parent)),
-            );
-        }
-        next += 1;
-        if all.len() > NESTED_MAX {
-            return Err(ApiError::bad_request(format!("A request may contain at most {NESTED_MAX} replies.")));
-        }
+    let items = flatten_replies(AnalystItem { kind, fields, subject }, is_push)?;
+    let root_uuid = items.first().and_then(|root| uuid_in(root.fields.get("uuid"))).ok_or_else(none)?;
+
+    for item in items {
+        write(api, &upload.writer, move |reader| Ok((store(reader, &item, is_push)?, ()))).await?;
     }
-    let first = all.first().and_then(|(_, given, _)| uuid_in(given.get("uuid"))).ok_or_else(none)?;
-    for (kind, given, subject) in all {
-        write(api, &upload.writer, move |reader| Ok((store(reader, kind, &given, subject, is_push)?, ()))).await?;
-    }
-    Ok(first)
+    Ok(root_uuid)
 }
 
-fn store(
-    reader: &EventReader<'_>,
-    kind: ElementKind,
-    given: &Fields,
-    subject: (ElementKind, ObjectUuid),
-    is_push: bool,
-) -> Result<Option<PendingVersion>> {
+/// Turns an item with nested replies into a flat list, in which each reply comes after its parent.
+fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>> {
+    let mut items = vec![root];
+    let mut next = 0;
+
+    while let Some(parent) = items.get_mut(next) {
+        // The parent needs a UUID now, so that its replies can refer to it.
+        let uuid = uuid_in(parent.fields.get("uuid")).unwrap_or_else(random_uuid);
+        parent.fields.insert("uuid".into(), uuid.hyphenated().into());
+        let subject = (parent.kind, uuid);
+
+        let replies_by_kind = ElementKind::ANALYST_DATA.map(|kind| (kind, parent.fields.remove(kind.key())));
+        for (kind, replies) in replies_by_kind {
+            let Some(Value::Array(replies)) = replies else { continue };
+            for reply in replies.iter().filter_map(Value::as_object) {
+                // A reply with an `id` was served to the client, and is not new.
+                if is_push || !reply.contains_key("id") {
+                    items.push(AnalystItem { kind, fields: reply.clone(), subject });
+                }
+            }
+        }
+
+        if items.len() > NESTED_MAX {
+            return Err(ApiError::bad_request(format!("A request may contain at most {NESTED_MAX} replies.")));
+        }
+        next += 1;
+    }
+
+    Ok(items)
+}
+
+/// Builds the event version that adds `item`, or updates it if it exists. Returns `None` if nothing changes.
+fn store(reader: &EventReader<'_>, item: &AnalystItem, is_push: bool) -> Result<Option<PendingVersion>> {
+    let AnalystItem { kind, subject, .. } = *item;
     let organisation = organisation_of(reader.account);
     let now = reader.now();
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
-    let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, random_uuid());
-    let uuid = uuid_in(given.get("uuid"));
-    let known = uuid.map_or(Ok(None), |uuid| reader.annotation(&|found| found == kind, EventName::Uuid(uuid)))?;
-    let Some(known) = known else {
-        let new = read()?;
-        let about = target(reader, subject)?;
-        let mut annotating = AnnotationEdit::begin(reader, EventName::Uuid(about.event))?;
-        annotating.add(&about, new);
-        return annotating.finish(is_push);
+    let parse_item = || NewAnnotation::analyst_data(kind, &item.fields, subject, annotator, random_uuid());
+
+    let existing = match uuid_in(item.fields.get("uuid")) {
+        Some(uuid) => reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?,
+        None => None,
     };
-    let mut fields = match is_push {
-        true => match read()? {
-            new if new.is_newer_than(&known) => new.fields,
-            _ => return Ok(None),
-        },
-        false => known.edited(given, now),
+    let Some(existing) = existing else {
+        let new = parse_item()?;
+        let annotated = target(reader, subject)?;
+        let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
+        edit.add(&annotated, new);
+        return edit.finish(is_push);
     };
-    let mut annotating = own(reader, &known)?;
-    let about = target(reader, (subject.0, known.subject))?;
+
+    // A server sends the whole item, which may be out of date. A client sends only its changes.
+    let mut fields = if is_push {
+        let pushed = parse_item()?;
+        if !pushed.is_newer_than(&existing) {
+            return Ok(None);
+        }
+        pushed.fields
+    } else {
+        existing.edited(&item.fields, now)
+    };
+
+    let mut edit = own(reader, &existing)?;
+    let annotated = target(reader, (subject.0, existing.subject))?;
+
     // A note cannot move to another element. If it is stored in a separate event, it must stay as restricted as its element.
     fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
-    if about.holder != known.own.holder && fields.contains_key("distribution") {
-        about.restrict(&mut fields, None);
+    if annotated.holder != existing.own.holder && fields.contains_key("distribution") {
+        annotated.restrict(&mut fields, None);
     }
-    annotating.revision.update(kind, known.own.uuid, fields);
-    annotating.finish(is_push)
+
+    edit.revision.update(kind, existing.own.uuid, fields);
+    edit.finish(is_push)
 }
 
 /// Finds the element that analyst data refers to, if it is visible to the caller.
@@ -321,9 +370,10 @@ fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> 
             reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own)
         }
         // A cluster can be in many events. Prefer the organisation's own, where the note is shared most widely.
-        ElementKind::Cluster => {
-            locate(ListingScope::Own)?.map_or_else(|| locate(ListingScope::AsAuthor), |own| Ok(Some(own)))?
-        }
+        ElementKind::Cluster => match locate(ListingScope::Own)? {
+            Some(own) => Some(own),
+            None => locate(ListingScope::AsAuthor)?,
+        },
         _ => locate(ListingScope::AsAuthor)?,
     };
     target.ok_or_else(no_subject)

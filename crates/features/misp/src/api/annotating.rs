@@ -9,7 +9,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, begin_edit, lock_event};
 use super::error::{ApiError, Result};
-use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
+use crate::contributions::{Contribution, ContributionStatus};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, ListingScope};
 
@@ -28,6 +28,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         let is_own = own.is_some();
         let found = if is_own { own } else { reader.locate(ListingScope::AsAuthor, ElementKind::Event, event)? };
         let event = found.and_then(|found| found.target()).ok_or_else(ApiError::event_not_found)?;
+
         let hub = ObjectUuid(reader.events.hub.id().0);
         let organisation = &reader.account.organisation.uuid;
         let holder = if is_own { event.uuid } else { annotation_event_uuid(&event.uuid, &hub, organisation) };
@@ -59,43 +60,51 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         if self.revision.is_empty() {
             return Ok(None);
         }
+
         let reader = self.reader.for_event(&self.holder);
         let name = EventName::Uuid(self.holder);
         if self.owns_event() {
-            let subject = begin_edit(&reader, name)?;
-            return match is_push {
-                true => subject.amend(reader.events, self.revision),
-                false => subject.merge(reader.events, b"{}", self.revision).map(Some),
-            };
+            let edit = begin_edit(&reader, name)?;
+            if is_push {
+                return edit.amend(reader.events, self.revision);
+            }
+            return edit.merge(reader.events, b"{}", self.revision).map(Some);
         }
-        // If the annotation event was withdrawn, start again from an empty one.
-        let withdrawn = |entry: &ContributionEntry| match entry.contribution.state {
-            ContributionStatus::Published => reader.contributions().withdrawn_version(entry),
-            _ => Ok(None),
+
+        // The annotations go into the organisation's annotation event. Amend it, unless it was withdrawn.
+        let stored = reader.own_contribution(name)?;
+        let replaces = match &stored {
+            Some(entry) if entry.contribution.state == ContributionStatus::Published => {
+                reader.contributions().withdrawn_version(entry)?
+            }
+            _ => None,
         };
-        let known = reader.own_contribution(name)?;
-        let replaces = known.as_ref().map_or(Ok(None), withdrawn)?;
-        if known.is_some() && replaces.is_none() {
+        if stored.is_some() && replaces.is_none() {
             let pending = begin_edit(&reader, name)?.amend(reader.events, self.revision)?;
             return Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }));
         }
+
+        // Otherwise start an empty one. Its version is a timestamp, which must be later than a withdrawn version.
         let lock = lock_event(&reader, self.holder)?;
         let account = reader.account;
-        let now = reader.now();
-        let now = UnixSeconds(now.0.max(replaces.map_or(0, |version| version.0.saturating_add(1))));
-        if reader.own_contribution(name)? != known {
+        let mut now = reader.now();
+        if let Some(withdrawn) = replaces {
+            now = UnixSeconds(now.0.max(withdrawn.0.saturating_add(1)));
+        }
+        if reader.own_contribution(name)? != stored {
             // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
             return self.finish(is_push);
         }
-        let (title, empty) = new_annotation_event(&self.holder, &self.event, &organisation_of(account), now);
+
+        let (title, empty_document) = new_annotation_event(&self.holder, &self.event, &organisation_of(account), now);
         Ok(Some(PendingVersion {
             event: self.holder,
             version: ObjectVersion(now.0),
             title,
             is_published: true,
-            document: self.revision.apply(&empty)?,
-            before: known.map(|entry| Contribution { replaces, ..entry.contribution }),
+            document: self.revision.apply(&empty_document)?,
+            before: stored.map(|entry| Contribution { replaces, ..entry.contribution }),
             authors: vec![account.id],
             source_version: None,
             _lock: lock,

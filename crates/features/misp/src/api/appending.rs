@@ -23,25 +23,36 @@ pub(super) fn append(
     duplicate: Option<&[Vec<SearchTerm>]>,
 ) -> Result<Option<AppendedElements>> {
     let contributions = reader.contributions();
-    let Some(known) = reader.own_contribution(name)? else { return Ok(None) };
-    let Contribution { event, organisation, .. } = known.contribution;
+    let Some(unlocked_entry) = reader.own_contribution(name)? else { return Ok(None) };
+    let Contribution { event, organisation, .. } = unlocked_entry.contribution;
+
+    // Load the entry again under the lock, because another request may have changed it.
     let _lock = lock_event(reader, event)?;
-    let entry = contributions.queue.find(&event, &organisation)?.filter(|entry| *entry == known);
-    let Some(entry) = entry else { return Ok(None) };
+    let Some(entry) = contributions.queue.find(&event, &organisation)? else { return Ok(None) };
+    if entry != unlocked_entry {
+        return Ok(None);
+    }
     if entry.contribution.state == ContributionStatus::OnHold || reader.is_overtaken(&entry)? {
         return Ok(None);
     }
+
+    // A version is a timestamp, which must be later than the last released one.
     let now = reader.now();
-    let after = contributions.last_released(&entry)?;
-    let version = ObjectVersion(after.map_or(now.0, |after| now.0.max(after.0.saturating_add(1))));
+    let version = match contributions.last_released(&entry)? {
+        Some(released) => ObjectVersion(now.0.max(released.0.saturating_add(1))),
+        None => ObjectVersion(now.0),
+    };
     let Some(patch) = contributions.patch(&entry, addition, duplicate, version)? else { return Ok(None) };
     let Some(saw_all) = reader.saw_all_by_part(&entry, &patch.part)? else { return Ok(None) };
+
+    // Attaching a custom cluster takes a full merge.
     let mut clusters = Revision::default();
-    let pushed = |tag: &str| reader.events.clusters.get(&organisation, tag);
-    clusters.attach_clusters(&patch.document, Some(&patch.document), &pushed)?;
+    let pushed_cluster = |tag: &str| reader.events.clusters.get(&organisation, tag);
+    clusters.attach_clusters(&patch.document, Some(&patch.document), &pushed_cluster)?;
     if !clusters.is_empty() {
         return Ok(None);
     }
+
     let account = reader.account.id;
     let contribution = Contribution {
         version,
@@ -50,11 +61,12 @@ pub(super) fn append(
         since: now,
         state: ContributionStatus::Draft,
         // As after a merge: a new attribute is marked with a role, unlike its event, which ends the access of other authors.
-        authors: Some(Vec::from_iter(saw_all.then_some(account))),
+        authors: Some(if saw_all { vec![account] } else { Vec::new() }),
         source_version: None,
         ..entry.contribution
     };
     let (saved, part) = contributions.save_patch(contribution, patch)?;
     tracing::info!(%account, event = %event.hyphenated(), state = "draft", "saved an event");
+
     Ok(Some(AppendedElements { shown: reader.draft_part(&saved, part)?.and_then(|event| event.whole()) }))
 }

@@ -8,13 +8,15 @@ use serde_json::{Value, json};
 /// It must be complete, because PyMISP uses it in place of its own list.
 const TABLE: &str = include_str!("attribute_types.txt");
 
-/// The `result` of `describeTypes`.
+/// Builds the `result` of MISP's `describeTypes` from the embedded table of attribute types.
 pub(super) fn describe() -> Value {
     let mut defaults: BTreeMap<&str, Value> = BTreeMap::new();
     let mut by_category: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (categories, entries) in
-        TABLE.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(": "))
-    {
+
+    // A line reads `category, category: type, type*`. A star marks a type that is used for detection by default.
+    for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
+        let Some((categories, entries)) = line.split_once(": ") else { continue };
+
         for entry in entries.split(", ") {
             let name = entry.trim_end_matches('*');
             let to_ids = u8::from(entry.ends_with('*'));
@@ -24,6 +26,7 @@ pub(super) fn describe() -> Value {
             }
         }
     }
+
     json!({
         "types": Vec::from_iter(defaults.keys()),
         "categories": Vec::from_iter(by_category.keys()),

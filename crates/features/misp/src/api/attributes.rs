@@ -103,6 +103,7 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
 pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
     let name = upload.name()?;
     let params = upload.fields(ATTRIBUTE)?;
+
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {
             reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
@@ -110,33 +111,59 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
         };
         return api.look_up(&upload.writer, list).await.map(Json);
     }
+
     let publisher = api.publisher.clone();
-    let make = move |_: &EventReader<'_>, event: &ServedEvent| {
-        let known: HashSet<(&str, &str)> = attributes_of(event.fields())
-            .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
-            .collect();
-        let adherence = params.get("adhereToWarninglists");
-        let drops_listed = is_true(adherence);
-        let is_soft = adherence.is_some_and(|how| how == "soft");
+    let new_attributes = move |_: &EventReader<'_>, event: &ServedEvent| {
+        let existing = types_and_values(event);
         let guard = publisher.benign.guard();
-        let attribute = |found: Indicator| {
-            let is_listed = !guard.warning_lists().find(found.type_name, &found.value).is_empty();
-            if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
-                return None;
+
+        let mut attributes = Vec::new();
+        for indicator in found_in(&params)? {
+            let warnings = guard.warning_lists().find(indicator.type_name, &indicator.value);
+            let is_on_warning_list = !warnings.is_empty();
+            if !existing.contains(&(indicator.type_name, indicator.value.as_str())) {
+                attributes.extend(build_attribute(indicator, &params, is_on_warning_list));
             }
-            let copied = ["distribution", "sharing_group_id", "comment"];
-            let given = params.iter().filter(|(key, _)| copied.contains(&key.as_str()));
-            let mut fields: Fields = given.map(|(key, value)| (key.clone(), value.clone())).collect();
-            fields.insert("type".into(), found.type_name.into());
-            fields.insert("category".into(), found.category.into());
-            fields.insert("to_ids".into(), (found.to_ids && !(is_listed && is_soft)).into());
-            fields.insert("value".into(), found.value.into());
-            Some(fields)
-        };
-        let new: Vec<Fields> = found_in(&params)?.into_iter().filter_map(attribute).collect();
-        Ok((!new.is_empty()).then(|| json!(new).to_string().into_bytes()))
+        }
+
+        if attributes.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(json!(attributes).to_string().into_bytes()))
     };
-    run_to_completion(async move { elements::add(&api, &upload, ATTRIBUTE, make).await }).await.map(Json)
+
+    run_to_completion(async move { elements::add(&api, &upload, ATTRIBUTE, new_attributes).await }).await.map(Json)
+}
+
+/// Returns the type and value of each of the event's attributes that is not deleted.
+fn types_and_values(event: &ServedEvent) -> HashSet<(&str, &str)> {
+    attributes_of(event.fields())
+        .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
+        .collect()
+}
+
+/// Builds the attribute for an indicator, unless the request excludes it for being on a warning list.
+fn build_attribute(indicator: Indicator, params: &Fields, is_on_warning_list: bool) -> Option<Fields> {
+    let adherence = params.get("adhereToWarninglists");
+    if is_on_warning_list && is_true(adherence) {
+        return None;
+    }
+
+    // Soft adherence keeps a listed value, but does not use it for detection.
+    let is_soft = adherence.is_some_and(|mode| mode == "soft");
+    let to_ids = indicator.to_ids && !(is_on_warning_list && is_soft);
+
+    let mut fields = Fields::new();
+    for (key, value) in params {
+        if ["distribution", "sharing_group_id", "comment"].contains(&key.as_str()) {
+            fields.insert(key.clone(), value.clone());
+        }
+    }
+    fields.insert("type".into(), indicator.type_name.into());
+    fields.insert("category".into(), indicator.category.into());
+    fields.insert("to_ids".into(), to_ids.into());
+    fields.insert("value".into(), indicator.value.into());
+    Some(fields)
 }
 
 fn found_in(params: &Fields) -> Result<Vec<Indicator>> {
@@ -148,13 +175,13 @@ fn found_in(params: &Fields) -> Result<Vec<Indicator>> {
 }
 
 /// An indicator as MISP lists it before an import.
-fn described(found: &Indicator) -> Value {
-    let types = std::iter::once(&found.type_name).chain(found.alternatives);
+fn described(indicator: &Indicator) -> Value {
+    let types = std::iter::once(&indicator.type_name).chain(indicator.alternatives);
     json!({
-        "value": found.value,
-        "original_value": found.original,
-        "default_type": found.type_name,
+        "value": indicator.value,
+        "original_value": indicator.original,
+        "default_type": indicator.type_name,
         "types": types.map(|name| ((*name).to_owned(), json!(name))).collect::<Fields>(),
-        "to_ids": found.to_ids,
+        "to_ids": indicator.to_ids,
     })
 }

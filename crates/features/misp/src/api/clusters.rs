@@ -43,24 +43,41 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
     let work = async move {
         let writer = &upload.writer;
         let pushed = params::parse::<Vec<Value>>(&upload.body)?;
-        let read = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
-        let clusters: Result<Vec<CustomCluster>, _> = pushed.iter().map(read).collect();
+        let parse_cluster = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
+        let clusters: Result<Vec<CustomCluster>, _> = pushed.iter().map(parse_cluster).collect();
         let clusters = clusters.map_err(|error| forbidden(format!("Could not import galaxy clusters: {error}.")))?;
+
         let mut imported = 0;
         for cluster in clusters.into_iter().map(Arc::new) {
             if api.events.clusters.keep(writer, cluster.clone()) {
-                let sources = api.events.clusters.of(writer).into_iter().filter(|it| it.relates_to(&cluster.uuid));
-                for tagged in [cluster.clone()].into_iter().chain(sources).collect::<Vec<_>>() {
-                    let updated = update_events(&api, writer, tagged.tag.clone()).await;
-                    updated.inspect_err(|_| api.events.clusters.forget(writer, &cluster.tag))?;
-                }
+                update_related_events(&api, writer, &cluster).await?;
                 imported += 1;
             }
         }
+
         let ignored = pushed.len() - imported;
         Ok(success(uri.path(), &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed.")))
     };
     run_to_completion(work).await
+}
+
+/// Updates the events that are tagged with `cluster`, or with a cluster that relates to it.
+async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &CustomCluster) -> Result<()> {
+    let mut tags = vec![cluster.tag.clone()];
+    for other in api.events.clusters.of(writer) {
+        if other.relates_to(&cluster.uuid) {
+            tags.push(other.tag.clone());
+        }
+    }
+
+    for tag in tags {
+        if let Err(error) = update_events(api, writer, tag).await {
+            // Otherwise the server's next push of this cluster would be ignored.
+            api.events.clusters.forget(writer, &cluster.tag);
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 /// Puts a cluster into the organisation's events that have its tag already.
@@ -70,11 +87,14 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
         reader.each_listed(ListingScope::Own, &reader.query(&IndexSelection::with_tag(&tag))?, &mut |listed| {
             let Some(line) = listed.line()? else { return Ok(ControlFlow::Continue(())) };
             let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
-            events.extend(tags.any(|(name, _)| name == tag).then_some(*listed.uuid()));
+            if tags.any(|(name, _)| name == tag) {
+                events.push(*listed.uuid());
+            }
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(events)
     });
+
     for event in tagged.await? {
         let amend = move |reader: &EventReader<'_>| {
             Ok((begin_edit(reader, EventName::Uuid(event))?.amend(reader.events, Revision::default())?, ()))
@@ -94,48 +114,84 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
 )]
 pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
     let params = params.fields;
-    let is_known = |key: &&String| FIELD_FILTERS.contains(&key.as_str()) || OTHER_PARAMETERS.contains(&key.as_str());
-    if let Some(key) = params.keys().find(|key| !is_known(key)) {
-        return Err(ApiError::bad_request(format!("This server cannot search clusters by `{key}`.")));
-    }
-    if params.get("returnFormat").is_some_and(|format| format != "json") {
-        return Err(ApiError::bad_request("Unsupported `returnFormat` for clusters: expected json."));
-    }
+    check_search_parameters(&params)?;
     let page = super::read::page(&params)?;
+    let filter = ClusterFilter::from_params(&params);
     let is_minimal = is_true(params.get("minimal"));
-    let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
-    // Every cluster here is custom and published.
-    let wants_others = is_off("custom") || is_off("published") || is_true(params.get("default"));
-    let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
     let is_server = is_server(&caller, &headers);
-    let filters: Vec<(&str, Vec<String>)> =
-        FIELD_FILTERS.into_iter().filter_map(|key| Some((key, texts(params.get(key)?)))).collect();
-    let events: Option<Vec<EventName>> =
-        params.get("eventid").map(|ids| texts(ids).iter().filter_map(|id| EventName::parse(id)).collect());
+    // This is how a MISP server asks which of its clusters it needs to push.
+    let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
+
     let work = move |reader: &EventReader<'_>| {
-        let matches = |fields: &Fields| {
-            let has = |key: &str, values: &[String]| {
-                texts(fields.get(key).unwrap_or(&Value::Null)).iter().any(|own| values.contains(own))
-            };
-            !wants_others && filters.iter().all(|(key, values)| has(key, values))
-        };
-        let line = |(mut fields, cluster): (Fields, CustomCluster)| {
+        let reader = &if is_server { reader.passed_on() } else { reader.clone() };
+        let matching = gather(reader, filter.events.as_deref(), &|_| true)?
+            .into_values()
+            .map(|cluster| (cluster.to_fields(), cluster))
+            .filter(|(fields, _)| filter.matches(fields));
+
+        let mut results = Vec::new();
+        for (mut fields, cluster) in matching.skip(page.skipped()).take(page.taken()) {
             if is_minimal {
                 fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
             }
-            // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the server pushes the
-            // cluster.
+
+            // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the
+            // server pushes the cluster.
             if is_before_push && reader.events.clusters.get(&reader.account.organisation.uuid, &cluster.tag).is_none() {
                 fields.insert("version".into(), "0".into());
             }
-            json!({ "GalaxyCluster": fields })
-        };
-        let reader = &if is_server { reader.passed_on() } else { reader.clone() };
-        let all = gather(reader, events.as_deref(), &|_| true)?.into_values();
-        let found = all.map(|cluster| (cluster.to_fields(), cluster)).filter(|(fields, _)| matches(fields));
-        Ok(found.skip(page.skipped()).take(page.taken()).map(line).collect::<Vec<_>>())
+            results.push(json!({ "GalaxyCluster": fields }));
+        }
+        Ok(results)
     };
+
     Ok(Json(json!({ "response": api.read_bulk(&caller, work).await? })))
+}
+
+/// Rejects the filters and formats that a cluster search does not support.
+fn check_search_parameters(params: &Fields) -> Result<()> {
+    for key in params.keys() {
+        if !FIELD_FILTERS.contains(&key.as_str()) && !OTHER_PARAMETERS.contains(&key.as_str()) {
+            return Err(ApiError::bad_request(format!("This server cannot search clusters by `{key}`.")));
+        }
+    }
+
+    if params.get("returnFormat").is_some_and(|format| format != "json") {
+        return Err(ApiError::bad_request("Unsupported `returnFormat` for clusters: expected json."));
+    }
+    Ok(())
+}
+
+/// The filters of a cluster search.
+struct ClusterFilter {
+    /// Set if the search asks for default or unpublished clusters. Every cluster here is custom and published.
+    excludes_all: bool,
+    /// The accepted values of each filtered field.
+    fields: Vec<(&'static str, Vec<String>)>,
+    /// The events to search, or `None` for all.
+    events: Option<Vec<EventName>>,
+}
+
+impl ClusterFilter {
+    fn from_params(params: &Fields) -> Self {
+        let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
+        Self {
+            excludes_all: is_off("custom") || is_off("published") || is_true(params.get("default")),
+            fields: FIELD_FILTERS.into_iter().filter_map(|key| Some((key, texts(params.get(key)?)))).collect(),
+            events: params.get("eventid").map(|ids| texts(ids).iter().filter_map(|id| EventName::parse(id)).collect()),
+        }
+    }
+
+    fn matches(&self, cluster: &Fields) -> bool {
+        if self.excludes_all {
+            return false;
+        }
+
+        self.fields.iter().all(|(key, accepted)| {
+            let values = texts(cluster.get(*key).unwrap_or(&Value::Null));
+            values.iter().any(|value| accepted.contains(value))
+        })
+    }
 }
 
 /// One custom cluster, with its galaxy, elements and relations.
@@ -165,9 +221,36 @@ fn is_server(caller: &Caller, headers: &HeaderMap) -> bool {
 }
 
 fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster> {
-    let none = || ApiError::not_found("Invalid galaxy cluster");
-    let name = EventName::parse(name).ok_or_else(none)?;
-    gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(none)
+    let not_found = || ApiError::not_found("Invalid galaxy cluster");
+    let name = EventName::parse(name).ok_or_else(not_found)?;
+    gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(not_found)
+}
+
+/// The best copy of each cluster seen so far.
+#[derive(Default)]
+struct ClusterCollector {
+    clusters: BTreeMap<ObjectUuid, CustomCluster>,
+    bytes: usize,
+}
+
+impl ClusterCollector {
+    /// Adds the wanted clusters of an event. Breaks once they no longer fit into a response.
+    fn add_event(&mut self, event: &EventView, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> ControlFlow<()> {
+        // Of two visible copies of one version, the one with the wider distribution wins.
+        let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
+
+        for cluster in event.readable().flat_map(|portion| portion.custom_clusters(is_wanted)) {
+            match self.clusters.entry(cluster.uuid) {
+                Entry::Vacant(slot) => self.bytes += slot.insert(cluster).bytes,
+                Entry::Occupied(mut known) if rank(known.get()) < rank(&cluster) => drop(known.insert(cluster)),
+                Entry::Occupied(_) => {}
+            }
+            if self.bytes > RESPONSE_BYTES_MAX {
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Collects the clusters of `events` or, if `None`, of all published events plus the clusters that the caller has pushed.
@@ -176,41 +259,37 @@ fn gather(
     events: Option<&[EventName]>,
     is_wanted: &dyn Fn(&ObjectUuid) -> bool,
 ) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
-    let mut clusters = BTreeMap::<ObjectUuid, CustomCluster>::new();
-    let mut bytes = 0;
-    // Of two visible copies of one version, the one with the wider distribution wins.
-    let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
-    let mut add = |cluster: CustomCluster| {
-        match clusters.entry(cluster.uuid) {
-            Entry::Vacant(place) => bytes += place.insert(cluster).bytes,
-            Entry::Occupied(mut known) if rank(known.get()) < rank(&cluster) => drop(known.insert(cluster)),
-            Entry::Occupied(_) => {}
-        }
-        if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    };
-    let mut add_all = |event: Option<EventView>| {
-        let portions = event.iter().flat_map(EventView::readable);
-        portions.flat_map(|portion| portion.custom_clusters(is_wanted)).try_for_each(&mut add)
-    };
+    let mut collector = ClusterCollector::default();
     match events {
         Some(events) => {
             for name in events {
-                if add_all(reader.event(*name)?).is_break() {
+                let Some(event) = reader.event(*name)? else { continue };
+                if collector.add_event(&event, is_wanted).is_break() {
                     break;
                 }
             }
         }
         None => reader.index(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
-            let has_some = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
-            Ok(add_all(if has_some { reader.content(handle)? } else { None }))
+            // Load an event only if its index entry lists a wanted cluster.
+            let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+            if has_wanted && let Some(event) = reader.content(handle)? {
+                return Ok(collector.add_event(&event, is_wanted));
+            }
+            Ok(ControlFlow::Continue(()))
         })?,
     }
+
+    let ClusterCollector { mut clusters, bytes } = collector;
     if bytes > RESPONSE_BYTES_MAX {
         return Err(ApiError::too_long());
     }
-    for pushed in reader.events.clusters.of(reader.account).into_iter().filter(|_| events.is_none()) {
-        if is_wanted(&pushed.uuid) && clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version) {
-            clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
+
+    if events.is_none() {
+        for pushed in reader.events.clusters.of(reader.account) {
+            let is_newest = clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version);
+            if is_wanted(&pushed.uuid) && is_newest {
+                clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
+            }
         }
     }
     Ok(clusters)

@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{EventName, Revision};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::editing::{begin_edit_in_portions, lock_own_event};
+use super::editing::{PendingVersion, begin_edit_in_portions, lock_own_event};
 use super::error::{ApiError, Result};
 use super::saving::{SavedEvent, blocking, respond, run_to_completion, save};
 use super::upload::Upload;
@@ -73,32 +73,39 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response>
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.name()?;
-        let unpublished_change = move |reader: &EventReader<'_>| {
-            // The caller must see the event, but needs none of its elements.
-            let subject = begin_edit_in_portions(&reader.matching(Vec::new()), name)?;
-            let is_shared =
-                matches!(subject.entry.contribution.state, ContributionStatus::Published | ContributionStatus::OnHold);
-            let event = subject.entry.contribution.event;
-            Ok((event, (!is_shared).then(|| subject.into_published())))
-        };
-        let (event, pending) = api.read(&upload.writer, unpublished_change).await?;
+        let (event, pending) = api.read(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
         let Some(pending) = pending else {
             return Ok(success(uri.path(), api.events.ids.number_of(&event), "Event published already"));
         };
+
         let SavedEvent { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
         let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
-        let text = match state {
+        let message = match state {
             ContributionStatus::Submitted => "Event submitted: an operator of this hub will publish or reject it",
             ContributionStatus::OnHold => "Event published: it will be sent when its hold ends",
             _ => warning.unwrap_or("Event published without alerts"),
         };
-        let Json(mut response) = success(uri.path(), api.events.ids.number_of(&event), text);
+
+        let Json(mut response) = success(uri.path(), api.events.ids.number_of(&event), message);
         if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
             fields.insert("Release".to_owned(), release);
         }
         Ok(Json(response))
     };
+
     run_to_completion(work).await
+}
+
+/// Returns an event's UUID, and the version to publish unless the event is already published or on hold.
+fn prepare_publication(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, Option<PendingVersion>)> {
+    // The caller must see the event, but needs none of its elements.
+    let edit = begin_edit_in_portions(&reader.matching(Vec::new()), name)?;
+    let event = edit.entry.contribution.event;
+
+    match edit.entry.contribution.state {
+        ContributionStatus::Published | ContributionStatus::OnHold => Ok((event, None)),
+        _ => Ok((event, Some(edit.into_published()))),
+    }
 }
 
 /// Alias of `/events/publish/{event}`. This server sends no e-mail alerts.
@@ -128,8 +135,10 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
             Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
         let (pending, is_live) = api.read(&upload.writer, draft).await?;
+
         // Save the draft first, because it cannot be based on a withdrawn version.
         let event = save(&api, &upload.writer, pending).await?.event;
+
         let mut text = "Event unpublished: it is a draft now.".to_owned();
         if is_live {
             withdraw(&api, &upload.writer, event, "unpublished by its organisation").await?;
@@ -149,43 +158,65 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.name()?;
-        let delete_draft = move |reader: &EventReader<'_>| {
-            let contributions = reader.contributions();
-            let (locked, _, _lock) = lock_own_event(&reader.matching(Vec::new()), name)?;
-            let event = locked.contribution.event;
-            if locked.contribution.state == ContributionStatus::OnHold {
-                contributions.cancel_hold(&locked.contribution)?;
+        let (event, deletion) = api.read(&upload.writer, move |reader| delete_draft(reader, name)).await?;
+
+        let message = match deletion {
+            DraftDeletion::WholeEvent => "Event deleted.".to_owned(),
+            DraftDeletion::NextVersion => DRAFT_DELETED.to_owned(),
+            DraftDeletion::NoDraft => {
+                withdraw(&api, &upload.writer, event, "deleted by its organisation").await?;
+                format!("Event deleted. {WITHDRAWN}")
             }
-            // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
-            let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
-            if entry.contribution.state == ContributionStatus::Published {
-                return Ok((event, None));
-            }
-            let Some(version) = contributions.published_version(&entry)? else {
-                match contributions.withdrawn_version(&entry)? {
-                    Some(_) => contributions.discard(&entry)?,
-                    None => drop(contributions.queue.remove(&entry)?),
-                }
-                return Ok((event, Some("Event deleted.")));
-            };
-            let draft = entry.contribution;
-            let authors = draft.published_authors.clone().filter(|_| draft.published == Some(version));
-            contributions.queue.close(Contribution { version, authors, source_version: None, ..draft })?;
-            Ok((event, Some(DRAFT_DELETED)))
         };
-        let (event, text) = api.read(&upload.writer, delete_draft).await?;
-        if text.is_none() {
-            withdraw(&api, &upload.writer, event, "deleted by its organisation").await?;
-        }
-        let text = text.map_or_else(|| format!("Event deleted. {WITHDRAWN}"), str::to_owned);
-        Ok(success(uri.path(), api.events.ids.number_of(&event), &text))
+        Ok(success(uri.path(), api.events.ids.number_of(&event), &message))
     };
     run_to_completion(work).await
 }
 
+/// What [`delete_draft`] has deleted.
+enum DraftDeletion {
+    /// Nothing: the event is published and has no draft.
+    NoDraft,
+    /// A draft without a published version.
+    WholeEvent,
+    /// A draft whose published version remains.
+    NextVersion,
+}
+
+/// Deletes the unpublished version of an event of the caller's organisation, if there is one.
+fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, DraftDeletion)> {
+    let contributions = reader.contributions();
+    let (locked, _, _lock) = lock_own_event(&reader.matching(Vec::new()), name)?;
+    let event = locked.contribution.event;
+    if locked.contribution.state == ContributionStatus::OnHold {
+        contributions.cancel_hold(&locked.contribution)?;
+    }
+
+    // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
+    let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
+    if entry.contribution.state == ContributionStatus::Published {
+        return Ok((event, DraftDeletion::NoDraft));
+    }
+
+    let Some(version) = contributions.published_version(&entry)? else {
+        if contributions.withdrawn_version(&entry)?.is_some() {
+            contributions.discard(&entry)?;
+        } else {
+            contributions.queue.remove(&entry)?;
+        }
+        return Ok((event, DraftDeletion::WholeEvent));
+    };
+
+    // Go back to the published version, and to its authors if the draft has recorded them.
+    let draft = entry.contribution;
+    let authors = if draft.published == Some(version) { draft.published_authors.clone() } else { None };
+    contributions.queue.close(Contribution { version, authors, source_version: None, ..draft })?;
+    Ok((event, DraftDeletion::NextVersion))
+}
+
 async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
-    let order = caller.withdrawal(uuid, Class::Error, reason);
-    blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&order).map(drop)?)).await
+    let request = caller.withdrawal(uuid, Class::Error, reason);
+    blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&request).map(drop)?)).await
 }
 
 /// Alias of `/events/delete/{event}`.

@@ -67,12 +67,14 @@ pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) 
     if reader.is_overtaken(&entry)? {
         return Err(forbidden(OVERTAKEN));
     }
+
     let document = if entry.contribution.state == ContributionStatus::Published {
         let native = contributions.published_by(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
         native.ok_or_else(|| forbidden("This hub has only a part of this event: change it at its source."))?
     } else {
         PackedEvent::from(contributions.document(&entry)?.ok_or_else(|| forbidden(UNREADABLE))?)
     };
+
     let on_hold = (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
     let after = contributions.last_released(&entry)?.max(on_hold);
     let editor = (reader.account.id, reader.saw_all(&entry)?);
@@ -90,9 +92,11 @@ pub(super) fn lock_own_event(
     let Some(known) = reader.own_contribution(name)? else {
         return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
     };
+
     let lock = lock_event(reader, known.contribution.event)?;
     let entry =
         reader.own_contribution(EventName::Uuid(known.contribution.event))?.ok_or_else(ApiError::event_not_found)?;
+
     let shown = match entry.contribution.state {
         ContributionStatus::Published if reader.contributions().published_version(&entry)?.is_none() => None,
         ContributionStatus::Published => reader.own_published(&entry)?,
@@ -101,10 +105,10 @@ pub(super) fn lock_own_event(
     Ok((entry, shown.ok_or_else(ApiError::event_not_found)?, lock))
 }
 
-/// An event's authors before a change. `after` is its newest released version, which has no authors if an operator published it.
-fn earlier_authors(contribution: &Contribution, after: Option<ObjectVersion>) -> Vec<AccountId> {
-    let is_theirs = contribution.state != ContributionStatus::Published || contribution.published == after;
-    if is_theirs { contribution.authors().to_vec() } else { Vec::new() }
+/// An event's authors before a change. `last_released` is its newest released version, which has no authors if an operator published it.
+fn earlier_authors(contribution: &Contribution, last_released: Option<ObjectVersion>) -> Vec<AccountId> {
+    let has_authors = contribution.state != ContributionStatus::Published || contribution.published == last_released;
+    if has_authors { contribution.authors().to_vec() } else { Vec::new() }
 }
 
 /// Locks an event for editing, or fails at once if somebody else holds the lock.
@@ -122,10 +126,11 @@ impl EventEdit<EventView> {
         is_push: bool,
         mut revision: Revision,
     ) -> Result<PendingVersion> {
+        // Keep the stored event and the caller's view of it packed, to save memory during the merge.
         let (mut edit, view) = self.replace_shown(());
         edit.document = edit.document.pack()?;
-        let shown = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
-        let shown = shown.ok().flatten().ok_or_else(ApiError::event_not_found)?;
+        let visible_event = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
+        let visible_event = visible_event.ok().flatten().ok_or_else(ApiError::event_not_found)?;
         drop(view);
 
         let change = intake::normalise_change(change)?;
@@ -133,22 +138,35 @@ impl EventEdit<EventView> {
             true => revision.keep_analyst_data(&edit.document.annotated())?,
             false => revision.add_new_analyst_data(&change)?,
         }
-        let source_version = edit.entry.contribution.source_version.filter(|_| is_push);
-        let sent = source_version.and_then(|_| stated_version(&change));
-        // Compare with the version that the server last sent: its notes may since have raised the version at this hub.
-        let as_sent = source_version.map(|version| edit.document.with_version(version)).transpose()?;
-        let stamp = MergeContext { now: edit.now, after: edit.after, spare: random_uuid() };
-        let merged = merge_packed(as_sent.as_ref().unwrap_or(&edit.document), change, &shown, is_push, stamp);
-        drop(shown);
-        let merged = merged.map_err(|error| match error {
-            MergeError::NotNewer => forbidden(error.to_string()),
-            MergeError::Unreadable(error) => error.into(),
-            other => ApiError::bad_request(other.to_string()),
-        })?;
-        let merged = MergedEvent { document: intake::normalise(merged.document, None)?.document, ..merged };
+
+        // Compare a push with the version that the server last sent: its notes may since have raised the version at
+        // this hub.
+        let mut pushed_version = None;
+        let mut as_last_pushed = None;
+        if is_push && let Some(last_pushed) = edit.entry.contribution.source_version {
+            pushed_version = stated_version(&change);
+            as_last_pushed = Some(edit.document.with_version(last_pushed)?);
+        }
+
+        let base = as_last_pushed.as_ref().unwrap_or(&edit.document);
+        let context = MergeContext { now: edit.now, after: edit.after, spare: random_uuid() };
+        let merged = merge_packed(base, change, &visible_event, is_push, context);
+        drop(visible_event);
+        let mut merged = merged.map_err(merge_error)?;
+        merged.document = intake::normalise(merged.document, None)?.document;
         edit.attach_clusters(events, &merged.document, &mut revision)?;
-        let source_version = sent.filter(|sent| *sent < merged.version);
+
+        // The server's own version is recorded only while it is behind the hub's.
+        let source_version = pushed_version.filter(|version| *version < merged.version);
         edit.finish(events, merged, &revision, source_version)
+    }
+}
+
+fn merge_error(error: MergeError) -> ApiError {
+    match error {
+        MergeError::NotNewer => forbidden(error.to_string()),
+        MergeError::Unreadable(error) => error.into(),
+        other => ApiError::bad_request(other.to_string()),
     }
 }
 
@@ -171,9 +189,9 @@ impl<S> EventEdit<S> {
         Self { after: self.after.map(|after| ObjectVersion(after.0.saturating_add(1))), ..self }
     }
 
-    fn replace_shown<T>(self, with: T) -> (EventEdit<T>, S) {
+    fn replace_shown<T>(self, new_view: T) -> (EventEdit<T>, S) {
         let Self { entry, document, shown, now, after, editor, authors, lock } = self;
-        (EventEdit { entry, document, shown: with, now, after, editor, authors, lock }, shown)
+        (EventEdit { entry, document, shown: new_view, now, after, editor, authors, lock }, shown)
     }
 
     /// Adds elements that arrive separately from their event, such as clusters. A draft stays a draft; otherwise the result is
@@ -184,10 +202,12 @@ impl<S> EventEdit<S> {
         if revision.is_empty() {
             return Ok(None);
         }
+
         let Contribution { version, source_version, ref title, ref state, .. } = self.entry.contribution;
         let source_version = source_version.unwrap_or(version);
         let version = self.after.map_or(version, |after| version.max(ObjectVersion(after.0.saturating_add(1))));
         revision.set_version(version);
+
         let is_published = !matches!(state, ContributionStatus::Draft | ContributionStatus::Refused(_));
         let unchanged = MergedEvent { version, title: title.clone(), is_published, document };
         self.finish(events, unchanged, &revision, Some(source_version)).map(Some)

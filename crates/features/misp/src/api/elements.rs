@@ -80,6 +80,8 @@ pub(super) async fn add_members(
 ) -> Result<Vec<Value>> {
     let name = upload.name()?;
     let body = std::mem::take(&mut upload.body);
+
+    // Try a patch first, which does not load the whole event.
     if body.len() <= PATCH_BYTES_MAX {
         let body = body.clone();
         let work = move |reader: &EventReader<'_>| {
@@ -93,23 +95,26 @@ pub(super) async fn add_members(
             return Ok(added);
         }
     }
+
+    // The full merge also reports why an addition is invalid.
     add(api, &upload, kind, move |_, event| check(event).map(|()| Some(body))).await
 }
 
-/// Adds the elements that `make` returns as JSON to an event; returns them as the caller then sees them.
+/// Adds the elements that `build_elements` returns as JSON to an event; returns them as the caller then sees them.
 pub(super) async fn add(
     api: &Arc<ApiState>,
     upload: &Upload,
     kind: ElementKind,
-    make: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>> + Send + 'static,
+    build_elements: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>> + Send + 'static,
 ) -> Result<Vec<Value>> {
     let name = upload.name()?;
     let work = move |reader: &EventReader<'_>| {
-        let subject = begin_edit(reader, name)?;
-        let Some(new) = make(reader, &subject.shown)? else { return Ok(None) };
-        let ElementAddition { uuids, change } = ElementAddition::of_kind(&new, kind, random_uuid(), subject.now)?;
-        Ok(Some((subject.merge(reader.events, &change, Revision::default())?, uuids)))
+        let edit = begin_edit(reader, name)?;
+        let Some(new) = build_elements(reader, &edit.shown)? else { return Ok(None) };
+        let ElementAddition { uuids, change } = ElementAddition::of_kind(&new, kind, random_uuid(), edit.now)?;
+        Ok(Some((edit.merge(reader.events, &change, Revision::default())?, uuids)))
     };
+
     let Some((pending, uuids)) = api.read(&upload.writer, work).await? else {
         return Ok(Vec::new());
     };
@@ -135,45 +140,68 @@ pub(super) async fn edit(
     writer: &Caller,
     kinds: &'static [ElementKind],
     name: EventName,
-    make: impl FnOnce(&Element<'_>) -> Result<ElementChange> + Send + 'static,
+    build_change: impl FnOnce(&Element<'_>) -> Result<ElementChange> + Send + 'static,
 ) -> Result<EditedElement> {
     let work = move |reader: &EventReader<'_>| {
-        let locate =
-            |listing| kinds.iter().find_map(|kind| reader.locate(listing, *kind, name).transpose()).transpose();
-        let own = locate(ListingScope::Own)?.map(|found| (*found.event.uuid(), found.kind, found.uuid));
-        let Some((event, kind, uuid)) = own else {
-            let is_visible = locate(ListingScope::Published)?.is_some();
+        let Some((event, kind, uuid)) = locate_element(reader, ListingScope::Own, kinds, name)? else {
+            // Admit that the element exists only if the caller can see it anyway.
+            let is_visible = locate_element(reader, ListingScope::Published, kinds, name)?.is_some();
             return Err(if is_visible { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
         };
-        let mut subject = begin_edit(reader, EventName::Uuid(event))?;
-        let element = subject.shown.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
+
+        let mut event_edit = begin_edit(reader, EventName::Uuid(event))?;
+        let element = event_edit.shown.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
+
         let mut revision = Revision::default();
-        let change = match make(&element)? {
+        let change = match build_change(&element)? {
             ElementChange::Merge(change) => change,
             ElementChange::Local(change) => {
-                if !subject.is_out() {
-                    subject.now = UnixSeconds(subject.entry.contribution.version.0);
+                // A draft keeps its timestamp, which is its version.
+                if !event_edit.is_out() {
+                    event_edit.now = UnixSeconds(event_edit.entry.contribution.version.0);
                 }
                 change
             }
-            ElementChange::Delete { is_hard: true } if !subject.is_out() => {
+
+            // Once an event is released, others must learn of a deletion, so it can only be a soft one.
+            ElementChange::Delete { is_hard: true } if !event_edit.is_out() => {
                 revision.remove(kind, uuid);
                 b"{}".to_vec()
             }
-            ElementChange::Delete { .. } => {
-                let attributes = deleted_attributes(element.fields, &|_| true);
-                let deleted = match attributes.is_empty() || kind != ElementKind::Object {
-                    true => json!({ "deleted": true }),
-                    false => json!({ "deleted": true, "Attribute": attributes }),
-                };
-                element.change(ElementEdit::Fields(deleted.to_string().as_bytes()))?
-            }
+            ElementChange::Delete { .. } => build_soft_deletion(&element, kind)?,
         };
-        Ok((subject.merge(reader.events, &change, revision)?, kind, uuid))
+        Ok((event_edit.merge(reader.events, &change, revision)?, kind, uuid))
     };
+
     let (pending, kind, uuid) = api.read(writer, work).await?;
     let saved = save(api, writer, pending).await?;
     Ok(EditedElement { event: show(api, writer, &saved).await?, kind, uuid })
+}
+
+/// Finds an element of the first of `kinds` that has `name`. Returns its event, its kind and its UUID.
+fn locate_element(
+    reader: &EventReader<'_>,
+    scope: ListingScope,
+    kinds: &[ElementKind],
+    name: EventName,
+) -> Result<Option<(ObjectUuid, ElementKind, ObjectUuid)>> {
+    for kind in kinds {
+        if let Some(found) = reader.locate(scope, *kind, name)? {
+            return Ok(Some((*found.event.uuid(), found.kind, found.uuid)));
+        }
+    }
+    Ok(None)
+}
+
+/// Builds the change that marks an element as deleted, along with its attributes if it is an object.
+fn build_soft_deletion(element: &Element<'_>, kind: ElementKind) -> Result<Vec<u8>> {
+    let attributes = deleted_attributes(element.fields, &|_| true);
+    let fields = if kind == ElementKind::Object && !attributes.is_empty() {
+        json!({ "deleted": true, "Attribute": attributes })
+    } else {
+        json!({ "deleted": true })
+    };
+    Ok(element.change(ElementEdit::Fields(fields.to_string().as_bytes()))?)
 }
 
 pub(super) async fn delete(

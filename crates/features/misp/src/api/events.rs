@@ -41,24 +41,29 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     if !params.positional.is_empty() {
         return Err(ApiError::bad_request("Index parameters must have the form `name:value`."));
     }
+
     let is_minimal = is_true(params.fields.get("minimal"));
     // Servers that pull get no drafts.
     let with_drafts = !is_minimal && !is_true(params.fields.get("published"));
     let is_pull = is_minimal && is_true(params.fields.get("published"));
     let request = IndexRequest { criteria, is_minimal, is_pull };
-    let tagged = api.read_bulk(&caller, move |reader| {
+
+    let page_with_etag = api.read_bulk(&caller, move |reader| {
         let reader = &match (is_pull, is_minimal) {
             (true, _) => reader.for_pull(),
             (false, true) => reader.clone(),
             (false, false) => reader.with_other_formats(),
         };
         let drafts = if with_drafts { reader.drafts()? } else { VisibleDrafts::default() };
-        // Drafts and relative times such as `7d` can change the result without a change to the store.
+
+        // The ETag is cached only if the result depends on the store alone. Drafts and relative times such as `7d`
+        // can change the result without a change to the store.
         let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
-        let name = is_stable.then(|| format!("index {}", Value::Object(params.fields)));
-        reader.tagged(name.as_deref(), known_etags(headers), || request.build(reader, &drafts))
+        let cache_key = if is_stable { Some(format!("index {}", Value::Object(params.fields))) } else { None };
+        reader.tagged(cache_key.as_deref(), known_etags(headers), || request.build(reader, &drafts))
     });
-    Ok(conditional(tagged.await?, |EventIndexPage { body, count }| {
+
+    Ok(conditional(page_with_etag.await?, |EventIndexPage { body, count }| {
         ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
     }))
 }
@@ -75,54 +80,90 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> Result<Response> {
     let name = EventName::parse(&params.subject).ok_or_else(ApiError::event_not_found)?;
     let started = Instant::now();
-    // Sent by servers that pull, which get no drafts.
-    let is_pull = is_true(params.fields.get("excludeLocalTags"));
-    let with_sightings = match params.fields.get("includeSightings") {
-        None => !is_pull && !is_true(params.fields.get("noSightings")),
-        params => is_true(params),
-    };
-    let with_deleted = match params.fields.get("deleted") {
-        Some(Value::Array(states)) => states.iter().any(|state| is_true(Some(state))),
-        state => is_true(state),
-    };
-    let is_metadata = is_true(params.fields.get("metadata"));
-    let is_wanted = params.fields.get("includeEventCorrelations").is_none_or(|flag| is_true(Some(flag)));
-    let with_related = is_wanted && !is_metadata;
-    if is_pull && with_deleted && !with_sightings && !is_metadata {
+    let options = ViewOptions::from_params(&params.fields);
+    if options.is_pull && options.with_deleted && !options.with_sightings && !options.is_metadata {
         return super::pull::event(api, caller, ExportSurface::Misp, name).await;
     }
+
     let find = move |reader: &EventReader<'_>| {
-        let event = if is_pull {
-            reader.for_pull().event(name)?
-        } else {
-            reader.with_other_formats().with_related(with_related).current(name)?
-        };
-        let Some(mut event) = event else { return Ok(None) };
-        let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
-        // Add other organisations' notes and proposals, except for servers (which pull them separately) and streamed events.
-        if !is_pull && matches!(event, EventView::Small(_)) {
-            let others = reader.annotations_of_others(ListingScope::AsAuthor, &event)?;
-            if let EventView::Small(event) = &mut event {
-                event.add_annotations(others);
-            }
-        }
-        let mut sightings: SightingsByAttribute = seen.into_iter().collect();
-        let change = move |portion: &mut ServedEvent| {
-            if is_pull {
-                portion.leave_out_own_notes();
-            }
-            portion.add_sightings(&mut sightings);
-            if !with_deleted {
-                portion.retain(|element| !is_true(element.get("deleted")));
-                portion.drop_other_deleted_elements();
-            }
-            if is_metadata {
-                portion.retain_metadata();
-            }
-        };
+        let Some((event, mut sightings)) = options.load_event(reader, name)? else { return Ok(None) };
+        let change = move |portion: &mut ServedEvent| options.apply(portion, &mut sightings);
         Ok(Some((event, change)))
     };
     pad_not_found(started, document(api, caller, Fields::new(), find).await).await
+}
+
+/// What a request for one event asks to include.
+#[derive(Clone, Copy)]
+struct ViewOptions {
+    /// The caller is a server that pulls, and gets no drafts.
+    is_pull: bool,
+    is_metadata: bool,
+    with_sightings: bool,
+    with_deleted: bool,
+    with_related: bool,
+}
+
+impl ViewOptions {
+    fn from_params(params: &Fields) -> Self {
+        // Servers that pull send this parameter.
+        let is_pull = is_true(params.get("excludeLocalTags"));
+        let is_metadata = is_true(params.get("metadata"));
+
+        let with_sightings = match params.get("includeSightings") {
+            None => !is_pull && !is_true(params.get("noSightings")),
+            flag => is_true(flag),
+        };
+        let with_deleted = match params.get("deleted") {
+            Some(Value::Array(states)) => states.iter().any(|state| is_true(Some(state))),
+            state => is_true(state),
+        };
+        let wants_related = params.get("includeEventCorrelations").is_none_or(|flag| is_true(Some(flag)));
+
+        Self { is_pull, is_metadata, with_sightings, with_deleted, with_related: wants_related && !is_metadata }
+    }
+
+    /// Loads an event as the caller sees it, and its sightings if they were requested.
+    fn load_event(
+        self,
+        reader: &EventReader<'_>,
+        name: EventName,
+    ) -> Result<Option<(EventView, SightingsByAttribute)>> {
+        let event = if self.is_pull {
+            reader.for_pull().event(name)?
+        } else {
+            reader.with_other_formats().with_related(self.with_related).current(name)?
+        };
+        let Some(mut event) = event else { return Ok(None) };
+        let sightings = if self.with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
+
+        // Add other organisations' notes and proposals, except for servers (which pull them separately) and
+        // streamed events.
+        if !self.is_pull && matches!(event, EventView::Small(_)) {
+            let annotations = reader.annotations_of_others(ListingScope::AsAuthor, &event)?;
+            if let EventView::Small(event) = &mut event {
+                event.add_annotations(annotations);
+            }
+        }
+
+        Ok(Some((event, sightings.into_iter().collect())))
+    }
+
+    /// Adds the sightings to a portion of the event, and removes what was not requested.
+    fn apply(self, portion: &mut ServedEvent, sightings: &mut SightingsByAttribute) {
+        if self.is_pull {
+            portion.leave_out_own_notes();
+        }
+        portion.add_sightings(sightings);
+
+        if !self.with_deleted {
+            portion.retain(|element| !is_true(element.get("deleted")));
+            portion.drop_other_deleted_elements();
+        }
+        if self.is_metadata {
+            portion.retain_metadata();
+        }
+    }
 }
 
 /// Alias of `/events/view/{event}`.
@@ -137,17 +178,17 @@ pub(super) async fn view_in_place(api: Api, caller: Caller, params: MispParams) 
     view(api, caller, params).await
 }
 
-/// Responds with one event, streamed if it is large. `find` returns the event and a change to apply to each portion; `beside` has the
+/// Responds with one event, streamed if it is large. `find` returns the event and a change to apply to each portion; `extra_fields` has the
 /// fields next to `Event`.
 pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
     api: Arc<ApiState>,
     caller: Caller,
-    beside: Fields,
+    extra_fields: Fields,
     find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
 ) -> Result<Response> {
     stream(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
-        write(&event, change, &beside, out)
+        write(&event, change, &extra_fields, out)
     })
     .await
 }
@@ -155,7 +196,7 @@ pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
 pub(super) fn write(
     event: &EventView,
     mut change: impl FnMut(&mut ServedEvent),
-    beside: &Fields,
+    extra_fields: &Fields,
     out: &mut dyn Write,
 ) -> Result<()> {
     let mut document = DocumentWriter::new(out).map_err(write_failed)?;
@@ -164,7 +205,7 @@ pub(super) fn write(
         change(&mut portion);
         document.add(portion).map_err(write_failed)?;
     }
-    document.finish(beside).map_err(write_failed)
+    document.finish(extra_fields).map_err(write_failed)
 }
 
 /// The error for a failed response write. The client has disconnected, so it never sees this error.

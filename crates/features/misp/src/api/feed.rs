@@ -47,21 +47,28 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let mut body = "{".to_owned();
     let mut retired = reader.retired_after_fetch()?;
     let fetches = reader.fetches()?;
-    let mut add = |uuid: &ObjectUuid, event: &Fields| {
+
+    let mut append_entry = |uuid: &ObjectUuid, event: &Fields| {
         let separator = if body.len() > 1 { "," } else { "" };
         let line = line(event, reader.listed_timestamp(&fetches, uuid)?);
         body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
         if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(()) }
     };
+
     reader.index_lines::<ApiError>(&Query::default(), |handle, entry| {
         match entry {
-            Some(entry) => add(&handle.object.uuid, entry.fields())?,
-            None => retired.extend(reader.was_visible(handle)?.then_some(handle.object.uuid)),
+            Some(entry) => append_entry(&handle.object.uuid, entry.fields())?,
+            None if reader.was_visible(handle)? => retired.extend([handle.object.uuid]),
+            None => {}
         }
         Ok(ControlFlow::Continue(()))
     })?;
+
+    // A tombstone makes the subscriber empty its copy of an event that is withdrawn or now hidden.
     for event in retired {
-        reader.tombstone(&event)?.map_or(Ok(()), |tombstone| add(&event, tombstone.fields()))?;
+        if let Some(tombstone) = reader.tombstone(&event)? {
+            append_entry(&event, tombstone.fields())?;
+        }
     }
     Ok(body + "}")
 }
@@ -88,6 +95,7 @@ fn line(event: &Fields, timestamp: Option<u64>) -> Value {
     let creator = event.get("Orgc").map(|creator| json!({ "name": creator.get("name"), "uuid": creator.get("uuid") }));
     let tag = |tag: &Value| json!({ "name": tag.get("name"), "colour": tag.get("colour"), "local": false, "relationship_type": "" });
     let tags = members(event, "Tag").filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
+
     json!({
         "Orgc": creator,
         "Tag": tags,

@@ -99,8 +99,10 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) ->
     let response = api.read(&caller, move |reader| {
         let sought: Vec<SearchValue> = values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
+
         let all = reader.with_other_formats().unmarked();
         let found = all.find(&terms, EVENTS_MAX, |handle, event, matcher| holders(reader, handle, event, matcher))?;
+
         let results = values.into_iter().zip(sought).zip(found).map(|((value, sought), found)| FindValuesResult {
             value,
             kind: sought.kind(),
@@ -110,6 +112,7 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) ->
         Ok(FindValuesResponse { values: results.collect() })
     });
     let response = response.await;
+
     // Always padded: the latency would reveal hidden matches.
     pad_latency(started).await;
     response.map(Json)
@@ -133,26 +136,38 @@ fn holders(
     event: &EventView,
     matcher: &TermMatcher<'_>,
 ) -> Vec<(usize, MatchingEvent)> {
-    let mut holders = BTreeMap::<usize, MatchingEvent>::new();
-    let mut empty = None;
+    // Keyed by the position of the searched value in the request.
+    let mut matches = BTreeMap::<usize, MatchingEvent>::new();
+    // The event's summary is built at the first match, and copied for each value.
+    let mut summary = None;
+
     for portion in event.readable() {
-        for (_, attribute) in portion.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
-            let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
-            let type_name = text("type");
-            let value = text("value");
+        for (_, attribute) in portion.attributes() {
+            if is_true(attribute.get("deleted")) {
+                continue;
+            }
+
+            let field = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
+            let type_name = field("type");
+            let value = field("value");
+
+            // A value also matches where a comment or a free-text attribute mentions it.
             let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
-            let mentioned = in_text(text("comment")).chain(in_text(if is_text { value } else { "" }));
-            for number in matcher.of_observables(of_value(type_name, value).into_iter().chain(mentioned)) {
-                let empty = empty.get_or_insert_with(|| holder(reader, handle, &portion));
-                let places = &mut holders.entry(number).or_insert_with(|| empty.clone()).attributes;
-                if places.len() < ATTRIBUTES_MAX {
-                    let uuid = text("uuid").into();
-                    places.push(MatchingAttribute { uuid, type_name: type_name.into(), value: value.into() });
+            let mentioned = in_text(field("comment")).chain(in_text(if is_text { value } else { "" }));
+            let observables = of_value(type_name, value).into_iter().chain(mentioned);
+
+            for position in matcher.of_observables(observables) {
+                let summary = summary.get_or_insert_with(|| holder(reader, handle, &portion));
+                let attributes = &mut matches.entry(position).or_insert_with(|| summary.clone()).attributes;
+                if attributes.len() < ATTRIBUTES_MAX {
+                    let uuid = field("uuid").into();
+                    attributes.push(MatchingAttribute { uuid, type_name: type_name.into(), value: value.into() });
                 }
             }
         }
     }
-    holders.into_iter().collect()
+
+    matches.into_iter().collect()
 }
 
 fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {

@@ -42,10 +42,10 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
     responses((status = 200, description = "The galaxy.", body = schemas::GalaxyListItem))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
-    let none = || ApiError::not_found("Invalid galaxy.");
-    let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(none)?;
+    let not_found = || ApiError::not_found("Invalid galaxy.");
+    let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(not_found)?;
     let mut found = gather(api, caller, Galaxies::only(name)).await?.into_documents();
-    found.next().map(Json).ok_or_else(none)
+    found.next().map(Json).ok_or_else(not_found)
 }
 
 async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
@@ -56,8 +56,8 @@ async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> R
             {
                 event.readable().for_each(|portion| galaxies.add(&portion));
             }
-            let ends = galaxies.len() > RESPONSE_BYTES_MAX;
-            Ok(if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            let is_too_long = galaxies.len() > RESPONSE_BYTES_MAX;
+            Ok(if is_too_long { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         if galaxies.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(galaxies) }
     });

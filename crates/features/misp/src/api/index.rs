@@ -56,6 +56,8 @@ struct EventIndexBuilder<'a> {
     sorted: BTreeMap<(SortKey, usize), BufferedIndexRow>,
     /// The entry that was read last, for the next step that needs it.
     last_line: Option<(ObjectUuid, IndexEntry)>,
+    /// Events that the caller could once see, but that are now hidden or withdrawn.
+    retired: BTreeSet<ObjectUuid>,
 }
 
 impl AsRef<str> for EventIndexPage {
@@ -67,7 +69,6 @@ impl AsRef<str> for EventIndexPage {
 impl IndexRequest {
     /// Builds a page of the index. The default order is drafts, then published events by UUID, then tombstones.
     pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &VisibleDrafts) -> Result<EventIndexPage> {
-        let criteria = &self.criteria;
         let index = EventIndexPage { body: "[".to_owned(), count: 0 };
         let fetches = if self.is_pull { reader.fetches()? } else { LastFetches::default() };
         let mut builder = EventIndexBuilder {
@@ -78,57 +79,84 @@ impl IndexRequest {
             index,
             sorted: BTreeMap::new(),
             last_line: None,
+            retired: BTreeSet::new(),
         };
-        // Drafts and tombstones are matched only against their index entries.
-        let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
-        for line in drafts.lines.values().filter(|line| is_requested(line)) {
+
+        for line in drafts.lines.values().filter(|line| self.matches_entry(line)) {
             builder.add(IndexRow::Line(line))?;
         }
-        let mut retired = BTreeSet::new();
-        for handles in reader.scan_batches(&reader.query_for(criteria)?) {
-            let mut handles = handles?;
-            // A server that pulls also needs the hidden events.
-            handles.retain(|handle| self.is_pull || builder.is_candidate(handle));
-            let needs_lines = !self.is_pull && builder.needs_lines(handles.len());
-            let mut visit = |handle: &ObjectHandle, line: Option<IndexEntry>| -> Result<()> {
-                let is_visible = line.is_some()
-                    || match reader.visibility(handle)? {
-                        Visibility::Visible(_) => true,
-                        Visibility::Hidden if self.is_pull && reader.was_visible(handle)? => {
-                            retired.insert(handle.object.uuid);
-                            false
-                        }
-                        _ => false,
-                    };
-                builder.last_line = line.map(|line| (handle.object.uuid, line));
-                if is_visible && builder.is_requested(handle)? {
-                    builder.add(IndexRow::Published(handle))?;
-                }
-                Ok(())
-            };
-            if needs_lines {
-                let _ = reader.batch_lines(&handles, |handle, line| visit(handle, line).map(ControlFlow::Continue))?;
-            } else {
-                handles.iter().try_for_each(|handle| visit(handle, None))?;
-            }
+        for handles in reader.scan_batches(&reader.query_for(&self.criteria)?) {
+            builder.add_batch(handles?)?;
         }
-        // The scan has no withdrawn events, and may have skipped hidden ones.
-        if self.is_pull {
-            retired.extend(reader.retired_after_fetch()?);
-        }
-        for event in retired {
-            let Some(tombstone) = reader.tombstone(&event)? else { continue };
-            let line = IndexEntry::from(&tombstone);
-            // A server empties its copy only if the event is listed, so list fetched events regardless of its pull rules.
-            if is_requested(&line) || reader.has_fetched(&event)? {
-                builder.add(IndexRow::Line(&line))?;
-            }
-        }
+        builder.add_tombstones()?;
+
         builder.finish()
+    }
+
+    /// Whether a draft or tombstone matches. They are matched only against their index entries.
+    fn matches_entry(&self, line: &IndexEntry) -> bool {
+        !self.criteria.asks_for_content() && self.criteria.may_hold(line)
     }
 }
 
 impl EventIndexBuilder<'_> {
+    /// Adds the matching events of one batch of published events.
+    fn add_batch(&mut self, mut handles: Vec<ObjectHandle>) -> Result<()> {
+        let reader = self.reader;
+        let is_pull = self.request.is_pull;
+        // A server that pulls also needs the hidden events.
+        handles.retain(|handle| is_pull || self.is_candidate(handle));
+
+        if !is_pull && self.needs_lines(handles.len()) {
+            let _ = reader
+                .batch_lines(&handles, |handle, line| self.add_published(handle, line).map(ControlFlow::Continue))?;
+        } else {
+            for handle in &handles {
+                self.add_published(handle, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a published event if it is visible and matches. `line` is its index entry, if that has been read.
+    fn add_published(&mut self, handle: &ObjectHandle, line: Option<IndexEntry>) -> Result<()> {
+        // Only a visible event has an index entry.
+        let mut is_visible = line.is_some();
+        if !is_visible {
+            match self.reader.visibility(handle)? {
+                Visibility::Visible(_) => is_visible = true,
+                Visibility::Hidden if self.request.is_pull && self.reader.was_visible(handle)? => {
+                    self.retired.insert(handle.object.uuid);
+                }
+                _ => {}
+            }
+        }
+
+        self.last_line = line.map(|line| (handle.object.uuid, line));
+        if is_visible && self.is_requested(handle)? {
+            self.add(IndexRow::Published(handle))?;
+        }
+        Ok(())
+    }
+
+    /// Adds an empty placeholder for each event that a pulling server should no longer have.
+    fn add_tombstones(&mut self) -> Result<()> {
+        // The scan has no withdrawn events, and may have skipped hidden ones.
+        if self.request.is_pull {
+            self.retired.extend(self.reader.retired_after_fetch()?);
+        }
+
+        for event in std::mem::take(&mut self.retired) {
+            let Some(tombstone) = self.reader.tombstone(&event)? else { continue };
+            let line = IndexEntry::from(&tombstone);
+            // A server empties its copy only if the event is listed, so list fetched events regardless of its pull rules.
+            if self.request.matches_entry(&line) || self.reader.has_fetched(&event)? {
+                self.add(IndexRow::Line(&line))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether an event passes the filters that need only its handle.
     fn is_candidate(&self, handle: &ObjectHandle) -> bool {
         !self.drafts.lines.contains_key(&handle.object.uuid)
@@ -164,26 +192,32 @@ impl EventIndexBuilder<'_> {
         }
     }
 
+    /// Counts a matching row, and either writes it or buffers it for sorting.
     fn add(&mut self, row: IndexRow<'_>) -> Result<()> {
         let SearchCriteria { order, page, .. } = &self.request.criteria;
         let Some(order) = order else {
+            // Without sorting, a row is written at once if it falls on the requested page.
             if !page.holds(self.index.count) || self.write(row)? {
                 self.index.count += 1;
             }
             return Ok(());
         };
-        let by_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
+
+        let key_of_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
         let (key, row) = match row {
             IndexRow::Published(handle) => {
+                // Read the index entry only if the handle does not yield the sort key.
                 let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
                     Some(key) => Some(key),
-                    None => self.take_line(handle)?.as_ref().map(by_line),
+                    None => self.take_line(handle)?.as_ref().map(key_of_line),
                 };
                 (key, BufferedIndexRow::Published(handle.object.uuid))
             }
-            IndexRow::Line(line) => (Some(by_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
+            IndexRow::Line(line) => (Some(key_of_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
         };
         let Some(key) = key else { return Ok(()) };
+
+        // Keep only the rows that sort before the end of the page.
         self.sorted.insert((key, self.index.count), row);
         self.index.count += 1;
         if self.sorted.len() > page.skipped().saturating_add(page.taken()) {
@@ -196,10 +230,14 @@ impl EventIndexBuilder<'_> {
         for row in std::mem::take(&mut self.sorted).into_values().skip(self.request.criteria.page.skipped()) {
             match row {
                 BufferedIndexRow::Published(event) => {
-                    self.reader.handle(&event)?.map_or(Ok(false), |handle| self.write(IndexRow::Published(&handle)))?
+                    if let Some(handle) = self.reader.handle(&event)? {
+                        self.write(IndexRow::Published(&handle))?;
+                    }
                 }
-                BufferedIndexRow::Line(line) => self.write(IndexRow::Line(&line))?,
-            };
+                BufferedIndexRow::Line(line) => {
+                    self.write(IndexRow::Line(&line))?;
+                }
+            }
         }
         self.index.body.push(']');
         Ok(self.index)
@@ -207,7 +245,7 @@ impl EventIndexBuilder<'_> {
 
     /// Appends a row. Returns `false` if the event has no index entry.
     fn write(&mut self, row: IndexRow<'_>) -> Result<bool> {
-        let (line, sighted) = match row {
+        let (line, last_sighting) = match row {
             IndexRow::Line(line) => (Cow::Borrowed(line), None),
             IndexRow::Published(handle) => {
                 let line = match self.request.is_minimal {
@@ -221,19 +259,29 @@ impl EventIndexBuilder<'_> {
                 (Cow::Owned(line), self.reader.last_sighting(handle)?)
             }
         };
+
+        // A pulling server fetches an event again only if its timestamp advances, so the hub may list a later one.
         let event = line.fields().get("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid.as_str()?).ok());
-        let timestamp = event.map_or(Ok(None), |event| self.reader.listed_timestamp(&self.fetches, &event))?;
-        let mut line = if self.request.is_minimal { line.minimal() } else { line.full() };
-        if let Some((fields, sighted)) = line.as_object_mut().zip(sighted) {
-            // A server that pulls asks for sightings when this advances.
-            fields.insert("sighting_timestamp".to_owned(), sighted.to_string().into());
+        let timestamp = match event {
+            Some(event) => self.reader.listed_timestamp(&self.fetches, &event)?,
+            None => None,
+        };
+
+        let mut json = if self.request.is_minimal { line.minimal() } else { line.full() };
+        if let Some(fields) = json.as_object_mut() {
+            if let Some(last_sighting) = last_sighting {
+                // A server that pulls asks for sightings when this advances.
+                fields.insert("sighting_timestamp".to_owned(), last_sighting.to_string().into());
+            }
+            if let Some(timestamp) = timestamp {
+                fields.insert("timestamp".to_owned(), timestamp.to_string().into());
+            }
         }
-        if let Some((fields, timestamp)) = line.as_object_mut().zip(timestamp) {
-            fields.insert("timestamp".to_owned(), timestamp.to_string().into());
-        }
+
         let body = &mut self.index.body;
-        body.push_str(if body.len() > 1 { "," } else { "" });
-        body.push_str(&line.to_string());
+        let separator = if body.len() > 1 { "," } else { "" };
+        body.push_str(separator);
+        body.push_str(&json.to_string());
         if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(true) }
     }
 }

@@ -55,14 +55,18 @@ pub(crate) use state::ApiState;
 
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
-    OpenApiRouter::new()
+    // The server and the caller's account.
+    let mut router = OpenApiRouter::new()
         .routes(routes!(session::version))
         .routes(routes!(session::client_version))
         .routes(routes!(session::types))
         .routes(routes!(session::echo))
         .routes(routes!(session::user))
         .routes(routes!(session::users))
-        .routes(routes!(session::roles))
+        .routes(routes!(session::roles));
+
+    // Whole events.
+    router = router
         .routes(also_at("/events", named(routes!(events::index))))
         .routes(named(routes!(events::view)))
         .routes(routes!(feed::manifest))
@@ -77,7 +81,10 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(push::takes_reports))
         .routes(routes!(events::view_in_place))
         .routes(routes!(edit::event_in_place))
-        .routes(routes!(edit::delete_in_place))
+        .routes(routes!(edit::delete_in_place));
+
+    // Single elements of an event.
+    router = router
         .routes(routes!(attributes::view))
         .routes(named(routes!(attributes::add)))
         .routes(named(routes!(attributes::edit)))
@@ -94,7 +101,10 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(reports::view))
         .routes(routes!(reports::add))
         .routes(routes!(reports::edit))
-        .routes(named(routes!(reports::delete)))
+        .routes(named(routes!(reports::delete)));
+
+    // Annotations.
+    router = router
         .routes(routes!(analyst_data::versions))
         .routes(named(routes!(analyst_data::index)))
         .routes(routes!(analyst_data::view))
@@ -111,12 +121,18 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(proposals::edit))
         .routes(routes!(proposals::delete))
         .routes(routes!(proposals::accept))
-        .routes(routes!(proposals::discard))
+        .routes(routes!(proposals::discard));
+
+    // Custom clusters and tagging.
+    router = router
         .routes(routes!(clusters::push))
         .routes(routes!(clusters::search))
         .routes(routes!(clusters::view))
         .routes(routes!(tagging::attach_tag))
-        .routes(routes!(tagging::remove_tag))
+        .routes(routes!(tagging::remove_tag));
+
+    // Searches and exports.
+    router = router
         .routes(also_at("/events/restSearch.json", named(routes!(search::events))))
         .routes(also_at("/attributes/restSearch.json", named(routes!(search::attributes))))
         .routes(also_at("/objects/restSearch.json", named(routes!(search::objects))))
@@ -126,7 +142,10 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(named(routes!(search::download::stix)))
         .routes(routes!(find::find))
         .routes(routes!(warninglists::index))
-        .routes(routes!(warninglists::check))
+        .routes(routes!(warninglists::check));
+
+    // Sightings.
+    router = router
         .routes(routes!(sightings::add))
         .routes(routes!(sightings::add_to))
         .routes(routes!(sightings::delete))
@@ -135,7 +154,10 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(sightings::search))
         .routes(routes!(sightings::search_context))
         .routes(routes!(sightings::known))
-        .routes(routes!(sightings::take))
+        .routes(routes!(sightings::take));
+
+    // Reference lists.
+    router
         .routes(routes!(empty_lists::servers))
         .routes(routes!(empty_lists::feeds))
         .routes(routes!(empty_lists::object_templates))

@@ -46,16 +46,18 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let is_in_path = upload.has_parameter("breakOnDuplicate:1");
     let unique = upload.fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
     let duplicate = unique.as_ref().map(value_terms);
+
     let check = move |event: &ServedEvent| {
-        let new = unique.as_ref().map(content);
-        let mut living = event.objects().filter(|object| !is_true(object.get("deleted")));
-        match new.and_then(|new| living.find(|object| content(object) == new)?.get("uuid")?.as_str()) {
+        let Some(new) = unique.as_ref().map(content) else { return Ok(()) };
+        let existing = event.objects().find(|object| !is_true(object.get("deleted")) && content(object) == new);
+        match existing.and_then(|object| object.get("uuid")?.as_str()) {
             Some(uuid) => Err(forbidden(format!(
                 "Duplicate object found (UUID {uuid}). Since breakOnDuplicate is set the object will not be added."
             ))),
             None => Ok(()),
         }
     };
+
     let work = async move { elements::add_members(&api, upload, OBJECT, duplicate, check).await };
     Ok(elements::added(OBJECT, run_to_completion(work).await?))
 }
@@ -71,19 +73,21 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let name = upload.name()?;
-    let mut given = upload.fields(OBJECT)?;
-    let make = move |object: &Element<'_>| {
+    let mut fields = upload.fields(OBJECT)?;
+    let build_change = move |object: &Element<'_>| {
         // The object's timestamp must advance when its attributes change, or pulling servers skip them.
-        given.remove("timestamp");
-        if let Some(Value::Array(sent)) = given.get_mut("Attribute").filter(|sent| **sent != json!([])) {
+        fields.remove("timestamp");
+        if let Some(Value::Array(sent)) = fields.get_mut("Attribute").filter(|sent| **sent != json!([])) {
             let uuids: HashSet<String> =
-                sent.iter().filter_map(|one| Some(one.get("uuid")?.as_str()?.to_lowercase())).collect();
+                sent.iter().filter_map(|attribute| Some(attribute.get("uuid")?.as_str()?.to_lowercase())).collect();
             sent.extend(deleted_attributes(object.fields, &|uuid| !uuids.contains(uuid)));
         }
-        ElementChange::fields(object, &given.into())
+        ElementChange::fields(object, &fields.into())
     };
+
     let changed =
-        run_to_completion(async move { elements::edit(&api, &upload.writer, &[OBJECT], name, make).await }).await?;
+        run_to_completion(async move { elements::edit(&api, &upload.writer, &[OBJECT], name, build_change).await })
+            .await?;
     Ok(without_deleted(changed.document()))
 }
 
@@ -109,15 +113,18 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The new reference.", body = Value))
 )]
 pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult {
-    let mut given = upload.fields(REFERENCE)?;
-    let uuid_at = |key: &str| ObjectUuid::parse_hyphenated(given.get(key)?.as_str()?).ok();
+    let mut fields = upload.fields(REFERENCE)?;
+    let uuid_at = |key: &str| ObjectUuid::parse_hyphenated(fields.get(key)?.as_str()?).ok();
     let (Some(object), Some(_)) = (uuid_at("object_uuid"), uuid_at("referenced_uuid")) else {
         return Err(ApiError::bad_request("A reference needs `object_uuid` and `referenced_uuid`."));
     };
+
     let uuid = uuid_at("uuid").unwrap_or_else(random_uuid);
-    given.insert("uuid".into(), uuid.hyphenated().into());
-    let make = move |object: &Element<'_>| ElementChange::fields(object, &json!({ REFERENCE.key(): [given] }));
-    let work = async move { elements::edit(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), make).await };
+    fields.insert("uuid".into(), uuid.hyphenated().into());
+
+    let build_change = move |object: &Element<'_>| ElementChange::fields(object, &json!({ REFERENCE.key(): [fields] }));
+    let work =
+        async move { elements::edit(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await };
     let changed = run_to_completion(work).await?;
     Ok(Json(json!({ REFERENCE.key(): elements::shown(changed.event.as_ref(), REFERENCE, &uuid) })))
 }
@@ -137,8 +144,10 @@ pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): Original
 
 /// The key for detecting duplicate objects: the name and the attribute values.
 fn content(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
-    let text = |value: Option<&Value>| {
-        value.map_or_else(String::new, |value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    let text = |value: Option<&Value>| match value {
+        Some(Value::String(text)) => text.clone(),
+        Some(other) => other.to_string(),
+        None => String::new(),
     };
     let values =
         attributes_of(object).map(|attribute| ["object_relation", "type", "value"].map(|key| text(attribute.get(key))));

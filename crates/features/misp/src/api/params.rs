@@ -29,23 +29,29 @@ pub(super) struct MispParams {
 impl<S: Send + Sync> FromRequest<S> for MispParams {
     type Rejection = ApiError;
 
+    /// Collects the parameters of the path, the query string and the body. Those of the body win.
     async fn from_request(request: Request, _: &S) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let mut params = Self { subject: String::new(), fields: Fields::new(), positional: Vec::new() };
+
         let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable("path"))?;
         for (name, value) in &path {
             match name {
                 "named" => {
+                    // The router has decoded `value`, so cut the undecoded tail out of the URI.
                     let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable("path"))?.as_str();
-                    let before = route.matches('/').count();
-                    let raw = parts.uri.path().splitn(before + 1, '/').nth(before).unwrap_or_default();
-                    params.add_tail(raw, value);
+                    let prefix_segments = route.matches('/').count();
+                    let raw_tail =
+                        parts.uri.path().splitn(prefix_segments + 1, '/').nth(prefix_segments).unwrap_or_default();
+                    params.add_tail(raw_tail, value);
                 }
                 _ => params.subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
             }
         }
+
         let query: Query<Vec<(String, String)>> = parts.extract().await.map_err(|_| unreadable("query string"))?;
         query.0.into_iter().for_each(|(name, value)| params.add(&name, value));
+
         let body = body_fields(&read_body(body, BODY_BYTES_MAX).await?)?;
         params.fields.extend(body);
         Ok(params)
@@ -61,6 +67,7 @@ impl MispParams {
             true => text.to_owned(),
             false => percent_decode_str(text).decode_utf8_lossy().into_owned(),
         };
+
         let tail = if is_encoded_whole { decoded } else { raw }.trim_end_matches('/');
         for segment in tail.strip_suffix(".json").unwrap_or(tail).split('/') {
             // MISP's URLs write a colon in a value as a semicolon.
@@ -77,6 +84,7 @@ impl MispParams {
         let list = name.strip_suffix(']').and_then(|name| name.rsplit_once('['));
         let list = list.filter(|(_, index)| index.bytes().all(|byte| byte.is_ascii_digit())).map(|(name, _)| name);
         let name = list.unwrap_or(name);
+
         match self.fields.get_mut(name) {
             Some(Value::Array(values)) => values.push(value.into()),
             Some(known) if *known == value => {}

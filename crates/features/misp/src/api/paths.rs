@@ -21,6 +21,7 @@ pub(super) fn named((schemas, mut paths, router): Route) -> Route {
         .schema(Some(String::schema()))
         .example(Some("limit:10".into()))
         .build();
+
     let with_tail = |(path, item): (&String, &PathItem)| {
         let mut item = item.clone();
         item.parameters.get_or_insert_default().push(tail.clone().into());

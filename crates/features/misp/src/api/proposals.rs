@@ -1,7 +1,7 @@
 //! Proposals to add, change or delete an attribute. Any account that sees an event and may write can make one; the event's owner accepts or
 //! discards it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -10,9 +10,9 @@ use axum::extract::{OriginalUri, RawPathParams, State};
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
     Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, ElementKind, EventName, Fields,
-    NewAnnotation, is_true,
+    NewAnnotation, Page, ServedEvent, is_true,
 };
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::annotating::AnnotationEdit;
@@ -25,7 +25,7 @@ use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::ids::uuid_in;
 use crate::organisations::organisation_of;
-use crate::reader::{EventReader, ListingScope};
+use crate::reader::{EventReader, EventView, ListingScope};
 
 const PROPOSAL: ElementKind = ElementKind::Proposal;
 
@@ -37,46 +37,90 @@ pub(super) async fn index(
     path: RawPathParams,
     params: MispParams,
 ) -> Result<Json<Vec<Value>>> {
-    let tail = path.iter().flat_map(|(_, tail)| tail.split('/')).find(|part| !part.contains(':') && !part.is_empty());
-    let event = tail
-        .map(|name| EventName::parse(name.trim_end_matches(".json")).ok_or_else(ApiError::event_not_found))
-        .transpose()?;
-    let page = super::read::page(&params.fields)?;
-    let since = params.fields.get("timestamp").map(|time| number(Some(time)));
-    let states = params.fields.get("deleted").map(params::one_or_many);
-    let states: Option<Vec<bool>> = states.map(|all| all.iter().map(|state| is_true(Some(state))).collect());
-    // Pulling servers send `timestamp`, and get only published proposals.
-    let listing = if since.is_some() { ListingScope::Published } else { ListingScope::AsAuthor };
+    let event = parse_event_in_path(&path)?;
+    let mut list = ProposalList::from_params(&params.fields)?;
+
     let work = move |reader: &EventReader<'_>| {
-        let reader = &if since.is_some() { reader.passed_on() } else { reader.clone() };
-        let mut lines = Vec::new();
-        let mut count = 0;
-        let mut bytes = 0;
-        let mut add = |one: Annotation| {
-            let is_requested = since.is_none_or(|since| number(one.fields.get("timestamp")) >= since)
-                && states.as_ref().is_none_or(|states| states.contains(&one.is_deleted()));
-            if is_requested && page.holds(count) {
-                let line = json!({ PROPOSAL.key(): if since.is_some() { one.into_portable() } else { one.fields } });
-                bytes += line.to_string().len();
-                lines.push(line);
-            }
-            count += usize::from(is_requested);
-            if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
+        let is_pull = list.is_pull();
+        let reader = &if is_pull { reader.passed_on() } else { reader.clone() };
+        let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
+        let mut add = |proposal| list.add(proposal);
+
         match event {
             Some(name) => {
                 let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
-                let all = reader.annotations(ListingScope::AsAuthor, &event)?;
-                let _ = all.into_iter().filter(|one| one.own.kind == PROPOSAL).try_for_each(add);
+                for annotation in reader.annotations(ListingScope::AsAuthor, &event)? {
+                    if annotation.own.kind == PROPOSAL && add(annotation).is_break() {
+                        break;
+                    }
+                }
             }
-            None if since.is_none() => {
-                reader.unmarked().each_annotation(listing, &|kind, _| kind == PROPOSAL, &mut add)?
-            }
-            None => reader.each_annotation(listing, &|kind, _| kind == PROPOSAL, &mut add)?,
+            // Pulling servers get only published proposals.
+            None if is_pull => reader.each_annotation(ListingScope::Published, &is_proposal, &mut add)?,
+            None => reader.unmarked().each_annotation(ListingScope::AsAuthor, &is_proposal, &mut add)?,
         }
-        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+
+        if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(list.items) }
     };
     api.look_up(&caller, work).await.map(Json)
+}
+
+/// Reads an event's UUID or number from the first path segment that is not a `name:value` parameter.
+fn parse_event_in_path(path: &RawPathParams) -> Result<Option<EventName>> {
+    let mut segments = path.iter().flat_map(|(_, tail)| tail.split('/'));
+    let Some(name) = segments.find(|segment| !segment.contains(':') && !segment.is_empty()) else { return Ok(None) };
+
+    EventName::parse(name.trim_end_matches(".json")).map(Some).ok_or_else(ApiError::event_not_found)
+}
+
+/// Collects the requested page of proposals.
+struct ProposalList {
+    page: Page,
+    /// The earliest timestamp to list.
+    since: Option<u64>,
+    /// The accepted values of `deleted`.
+    deleted_states: Option<Vec<bool>>,
+    items: Vec<Value>,
+    /// The number of matches so far, on any page.
+    count: usize,
+    bytes: usize,
+}
+
+impl ProposalList {
+    fn from_params(fields: &Fields) -> Result<Self> {
+        let deleted = fields.get("deleted").map(params::one_or_many);
+        Ok(Self {
+            page: super::read::page(fields)?,
+            since: fields.get("timestamp").map(|time| number(Some(time))),
+            deleted_states: deleted.map(|states| states.iter().map(|state| is_true(Some(state))).collect()),
+            items: Vec::new(),
+            count: 0,
+            bytes: 0,
+        })
+    }
+
+    /// Whether the request comes from a pulling server. These send `timestamp`.
+    fn is_pull(&self) -> bool {
+        self.since.is_some()
+    }
+
+    /// Adds a proposal if it matches and falls on the page. Breaks once the list is too long for a response.
+    fn add(&mut self, proposal: Annotation) -> ControlFlow<()> {
+        let is_recent = self.since.is_none_or(|since| number(proposal.fields.get("timestamp")) >= since);
+        let has_state = self.deleted_states.as_ref().is_none_or(|states| states.contains(&proposal.is_deleted()));
+
+        if is_recent && has_state {
+            if self.page.holds(self.count) {
+                let fields = if self.is_pull() { proposal.into_portable() } else { proposal.fields };
+                let item = json!({ PROPOSAL.key(): fields });
+                self.bytes += item.to_string().len();
+                self.items.push(item);
+            }
+            self.count += 1;
+        }
+
+        if self.bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
 }
 
 /// Alias of `/shadow_attributes/index`, used by PyMISP.
@@ -145,53 +189,77 @@ pub(crate) async fn import_proposals(
     error.transient_error_message().map_or(Ok(()), Err)
 }
 
-/// Returns the next version, and the numbers of stored and failed proposals.
+/// Merges the proposals that a server has pushed for one event. Returns the version to save, and the numbers of
+/// stored and failed proposals.
 fn import(
     reader: &EventReader<'_>,
     name: EventName,
     pushed: &[Fields],
 ) -> Result<(Option<PendingVersion>, (usize, usize))> {
-    let mut annotating = AnnotationEdit::begin(reader, name)?;
+    let mut edit = AnnotationEdit::begin(reader, name)?;
     let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
-    let known = reader.annotations(ListingScope::AsAuthor, &event)?;
-    let known: HashMap<ObjectUuid, &Annotation> = known.iter().map(|one| (one.own.uuid, one)).collect();
-    let changed = |given: &Fields| uuid_in(given.get("uuid")).filter(|_| number(given.get("old_id")) != 0);
-    let mut attributes: HashMap<ObjectUuid, Option<(AnnotationTarget, Fields)>> =
-        pushed.iter().filter_map(changed).map(|uuid| (uuid, None)).collect();
-    for portion in event.readable() {
-        for element in portion.elements(&|kind, uuid| kind == ElementKind::Attribute && attributes.contains_key(uuid)) {
-            let target = portion.target(&element);
-            attributes.insert(target.uuid, Some((target, element.fields.clone())));
-        }
-    }
+    let annotations = reader.annotations(ListingScope::AsAuthor, &event)?;
+    let existing: HashMap<ObjectUuid, &Annotation> =
+        annotations.iter().map(|annotation| (annotation.own.uuid, annotation)).collect();
+    let attributes = find_changed_attributes(&event, pushed);
+
     let organisation = organisation_of(reader.account);
-    let whole_event = annotating.event.clone();
+    let whole_event = edit.event.clone();
     let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.now() };
+
     let mut stored = 0;
     let mut failed = 0;
-    for given in pushed {
-        // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they are not stored.
-        let about = match changed(given) {
-            Some(uuid) => attributes.get(&uuid).and_then(Option::as_ref).map(|(target, fields)| (target, Some(fields))),
-            None => Some((&whole_event, None)),
+    for fields in pushed {
+        let (target, attribute) = match changed_attribute_uuid(fields) {
+            None => (&whole_event, None),
+            Some(uuid) => {
+                // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they
+                // are not stored.
+                let Some((target, attribute)) = attributes.get(&uuid) else {
+                    failed += 1;
+                    continue;
+                };
+                (target, Some(attribute))
+            }
         };
-        let new = about.and_then(|(target, attribute)| {
-            Some((target, NewAnnotation::proposal(given, attribute, annotator, random_uuid()).ok()?))
-        });
-        let Some((target, new)) = new else {
+        let Ok(proposal) = NewAnnotation::proposal(fields, attribute, annotator, random_uuid()) else {
             failed += 1;
             continue;
         };
-        match known.get(&new.uuid) {
-            Some(known) if !new.is_newer_than(known) => continue,
-            Some(known) if annotating.holds(known) => annotating.revision.update(PROPOSAL, new.uuid, new.fields),
+
+        match existing.get(&proposal.uuid) {
+            Some(known) if !proposal.is_newer_than(known) => continue,
+            Some(known) if edit.holds(known) => edit.revision.update(PROPOSAL, proposal.uuid, proposal.fields),
             // Only the event's owner may close another organisation's proposal.
-            Some(_) if !annotating.owns_event() => continue,
-            _ => annotating.add(target, new),
+            Some(_) if !edit.owns_event() => continue,
+            _ => edit.add(target, proposal),
         }
         stored += 1;
     }
-    Ok((annotating.finish(true)?, (stored, failed)))
+
+    Ok((edit.finish(true)?, (stored, failed)))
+}
+
+/// Returns the attribute that a pushed proposal would change, or `None` if it proposes a new one.
+fn changed_attribute_uuid(proposal: &Fields) -> Option<ObjectUuid> {
+    if number(proposal.get("old_id")) == 0 {
+        return None;
+    }
+    uuid_in(proposal.get("uuid"))
+}
+
+/// Finds the visible attributes of `event` that any of `proposals` would change.
+fn find_changed_attributes(event: &EventView, proposals: &[Fields]) -> HashMap<ObjectUuid, (AnnotationTarget, Fields)> {
+    let uuids: HashSet<ObjectUuid> = proposals.iter().filter_map(changed_attribute_uuid).collect();
+
+    let mut attributes = HashMap::new();
+    for portion in event.readable() {
+        for element in portion.elements(&|kind, uuid| kind == ElementKind::Attribute && uuids.contains(uuid)) {
+            let target = portion.target(&element);
+            attributes.insert(target.uuid, (target, element.fields.clone()));
+        }
+    }
+    attributes
 }
 
 /// Proposes a new attribute.
@@ -237,27 +305,35 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 }
 
 /// Stores a proposal about the event or attribute that the path names; returns it as it is served.
-async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: Fields) -> Result<Fields> {
+async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, request_fields: Fields) -> Result<Fields> {
     let name = upload.name()?;
     let store = move |reader: &EventReader<'_>| {
         let found = reader.locate(ListingScope::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
         let element = found.element().ok_or_else(ApiError::event_not_found)?;
-        let about = found.event.target(&element);
+        let target = found.event.target(&element);
+
         let organisation = organisation_of(reader.account);
         let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
-        let attribute = (kind == ElementKind::Attribute).then_some(element.fields);
-        let new = NewAnnotation::proposal(&given, attribute, annotator, random_uuid())?;
-        let mut annotating = AnnotationEdit::begin(reader, EventName::Uuid(about.event))?;
-        let uuid = new.uuid;
-        let fields = new.fields.clone();
+        let attribute = if kind == ElementKind::Attribute { Some(element.fields) } else { None };
+        let proposal = NewAnnotation::proposal(&request_fields, attribute, annotator, random_uuid())?;
+
+        let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(target.event))?;
+        let uuid = proposal.uuid;
+        let fields = proposal.fields.clone();
         // Repeating a discarded proposal reopens it.
-        annotating.revision.update(PROPOSAL, uuid, pick_state(&fields));
-        annotating.add(&about, new);
-        Ok((annotating.finish(false)?, (uuid, fields)))
+        edit.revision.update(PROPOSAL, uuid, pick_state(&fields));
+        edit.add(&target, proposal);
+        Ok((edit.finish(false)?, (uuid, fields)))
     };
-    let (uuid, sent) = write(&api, &upload.writer, store).await?;
-    let show = move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
-    Ok(api.read(&upload.writer, show).await?.map_or(sent, |shown| shown.fields))
+    let (uuid, submitted) = write(&api, &upload.writer, store).await?;
+
+    // If the saved proposal is not visible to the caller, echo what was submitted.
+    let reload =
+        move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
+    match api.read(&upload.writer, reload).await? {
+        Some(saved) => Ok(saved.fields),
+        None => Ok(submitted),
+    }
 }
 
 fn pick_state(proposal: &Fields) -> Fields {
@@ -274,7 +350,7 @@ fn pick_state(proposal: &Fields) -> Fields {
     responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(close(api, upload, true)).await?;
+    run_to_completion(close(api, upload, Resolution::Accept)).await?;
     Ok(success(uri.path(), "Proposed change accepted."))
 }
 
@@ -287,60 +363,85 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(close(api, upload, false)).await?;
+    run_to_completion(close(api, upload, Resolution::Discard)).await?;
     Ok(success(uri.path(), "Proposal discarded."))
 }
 
-async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<()> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Resolution {
+    Accept,
+    Discard,
+}
+
+/// Closes the proposal that the path names. An accepted proposal is also applied to a draft of its event.
+async fn close(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
     let name = upload.subject.clone();
     let work = move |reader: &EventReader<'_>| {
-        let known = find(reader, &name)?;
+        let proposal = find(reader, &name)?;
         let now = reader.now();
-        let mut annotating = AnnotationEdit::begin(reader, EventName::Uuid(known.own.event))?;
-        if !annotating.owns_event() && (is_accepted || !annotating.holds(&known)) {
+        let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
+
+        // The event's owner may accept or discard a proposal. Its author may only discard it.
+        let is_own_proposal = annotations.holds(&proposal);
+        let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
+        if !is_allowed {
             return Err(forbidden(NOT_THEIRS));
         }
-        let closed = known.closed(now);
-        match annotating.holds(&known) {
-            true => annotating.revision.update(PROPOSAL, closed.uuid, pick_state(&closed.fields)),
-            false => annotating.add(&known.own, closed),
+
+        // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
+        let closed = proposal.closed(now);
+        if is_own_proposal {
+            annotations.revision.update(PROPOSAL, closed.uuid, pick_state(&closed.fields));
+        } else {
+            annotations.add(&proposal.own, closed);
         }
-        if !is_accepted {
-            return Ok((annotating.finish(false)?, ()));
+        if resolution == Resolution::Discard {
+            return Ok((annotations.finish(false)?, ()));
         }
-        let subject = begin_edit(reader, EventName::Uuid(known.own.event))?;
-        let element = subject.shown.element(EventName::Uuid(known.subject)).ok_or_else(none)?;
-        let mut proposed = known.proposed();
-        known.own.restrict(&mut proposed, Some(&subject.shown.target(&element)));
-        let change = match element.kind() {
-            ElementKind::Event => {
-                proposed.extend(known.fields.get("uuid").map(|uuid| ("uuid".to_owned(), uuid.clone())));
-                let new = proposed.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
-                if new.is_some_and(|name| subject.shown.element(name).is_some()) {
-                    return Err(forbidden("The event has an element with the UUID of this proposal."));
-                }
-                let attribute = json!(proposed).to_string();
-                ElementAddition::of_kind(attribute.as_bytes(), ElementKind::Attribute, random_uuid(), now)?.change
-            }
-            _ => element.change(ElementEdit::Fields(json!(proposed).to_string().as_bytes()))?,
-        };
-        Ok((Some(subject.merge(reader.events, &change, annotating.revision)?), ()))
+
+        let edit = begin_edit(reader, EventName::Uuid(proposal.own.event))?;
+        let change = build_proposed_change(&proposal, &edit.shown, now)?;
+        Ok((Some(edit.merge(reader.events, &change, annotations.revision)?), ()))
     };
     write(&api, &upload.writer, work).await
+}
+
+/// Builds the change to `event` that accepting `proposal` makes.
+fn build_proposed_change(proposal: &Annotation, event: &ServedEvent, now: UnixSeconds) -> Result<Vec<u8>> {
+    let element = event.element(EventName::Uuid(proposal.subject)).ok_or_else(none)?;
+
+    // The accepted content must stay as restricted as the proposal was.
+    let mut fields = proposal.proposed();
+    proposal.own.restrict(&mut fields, Some(&event.target(&element)));
+    if element.kind() != ElementKind::Event {
+        return Ok(element.change(ElementEdit::Fields(json!(fields).to_string().as_bytes()))?);
+    }
+
+    // A proposal on the event itself adds an attribute, which takes the proposal's UUID.
+    if let Some(uuid) = proposal.fields.get("uuid") {
+        fields.insert("uuid".to_owned(), uuid.clone());
+    }
+    let name = fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
+    if name.is_some_and(|name| event.element(name).is_some()) {
+        return Err(forbidden("The event has an element with the UUID of this proposal."));
+    }
+
+    let attribute = json!(fields).to_string();
+    Ok(ElementAddition::of_kind(attribute.as_bytes(), ElementKind::Attribute, random_uuid(), now)?.change)
 }
 
 /// Finds an open proposal by number or UUID. A proposal to change an attribute has that attribute's UUID.
 fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
     let name = EventName::parse(name).ok_or_else(none)?;
     let mut found = None;
-    let may_be =
+    let is_candidate =
         |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
-    reader.each_annotation(ListingScope::AsAuthor, &may_be, &mut |one| {
-        let uuid = one.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
-        if one.is_deleted() || !(name.is_of(&one.own.uuid) || uuid == Some(name)) {
+    reader.each_annotation(ListingScope::AsAuthor, &is_candidate, &mut |proposal| {
+        let uuid = proposal.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
+        if proposal.is_deleted() || !(name.is_of(&proposal.own.uuid) || uuid == Some(name)) {
             return ControlFlow::Continue(());
         }
-        found = Some(one);
+        found = Some(proposal);
         ControlFlow::Break(())
     })?;
     found.ok_or_else(none)

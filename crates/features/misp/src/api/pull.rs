@@ -14,7 +14,9 @@ use super::ApiState;
 use super::error::{ApiError, Result};
 use super::read::pad_not_found;
 use super::streaming::stream;
+use crate::reader::EventReader;
 
+/// Responds with one event for a MISP server that pulls or reads the feed.
 pub(super) async fn event(
     api: Arc<ApiState>,
     caller: Caller,
@@ -22,30 +24,46 @@ pub(super) async fn event(
     name: EventName,
 ) -> Result<Response> {
     let started = Instant::now();
-    let response =
-        stream(api, caller, OutputTarget::outside(surface, CarriedMarkings::Exercise), move |reader, out| {
-            let pulled = reader.for_pull().pulled(name)?.ok_or_else(ApiError::event_not_found)?;
-            // A pull, unlike a feed, skips an event that has no live content.
-            let mut lacks_last_word = surface == ExportSurface::Misp && pulled.is_over();
-            let portions = pulled.portions().map(|portion| {
-                let mut portion = portion.ok_or(io::ErrorKind::InvalidData)?;
-                if std::mem::take(&mut lacks_last_word) {
-                    portion.add_last_word();
-                }
-                match surface {
-                    // MISP does not lower the distribution of events from a feed, so do it here.
-                    ExportSurface::Feed => lower_distribution(portion.fields_mut()),
-                    _ => portion.lower_analyst_data(),
-                }
-                Ok(portion)
-            });
-            // Send sightings next to the event: MISP reads those inside an attribute only if the attribute has changed.
-            let sightings = pulled.sightings.iter().map(ServedSighting::for_server);
-            let beside = (!pulled.sightings.is_empty()).then(|| ("Sighting".to_owned(), sightings.collect()));
-            pulled.history.write_with(portions, &Fields::from_iter(beside), out).map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData => ApiError::event_not_found(),
-                _ => ApiError::interrupted(),
-            })
-        });
+    let output = OutputTarget::outside(surface, CarriedMarkings::Exercise);
+    let response = stream(api, caller, output, move |reader, out| write_pulled_event(reader, surface, name, out));
     pad_not_found(started, response.await).await
+}
+
+/// Writes an event for another MISP server, with its sightings and with tombstones for removed elements.
+fn write_pulled_event(
+    reader: &EventReader<'_>,
+    surface: ExportSurface,
+    name: EventName,
+    out: &mut dyn io::Write,
+) -> Result<()> {
+    let pulled = reader.for_pull().pulled(name)?.ok_or_else(ApiError::event_not_found)?;
+
+    // A pull, unlike a feed, skips an event that has no live content. A closing notice gives it some.
+    let mut needs_notice = surface == ExportSurface::Misp && pulled.is_over();
+    let portions = pulled.portions().map(|portion| {
+        let mut portion = portion.ok_or(io::ErrorKind::InvalidData)?;
+        if needs_notice {
+            portion.add_last_word();
+            needs_notice = false;
+        }
+
+        match surface {
+            // MISP does not lower the distribution of events from a feed, so do it here.
+            ExportSurface::Feed => lower_distribution(portion.fields_mut()),
+            _ => portion.lower_analyst_data(),
+        }
+        Ok(portion)
+    });
+
+    // Send sightings next to the event: MISP reads those inside an attribute only if the attribute has changed.
+    let mut extra_fields = Fields::new();
+    if !pulled.sightings.is_empty() {
+        let sightings = pulled.sightings.iter().map(ServedSighting::for_server).collect();
+        extra_fields.insert("Sighting".to_owned(), sightings);
+    }
+
+    pulled.history.write_with(portions, &extra_fields, out).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => ApiError::event_not_found(),
+        _ => ApiError::interrupted(),
+    })
 }

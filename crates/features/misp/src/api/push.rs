@@ -27,12 +27,12 @@ struct PushOffer {
 #[derive(Debug, Deserialize)]
 struct OfferedEvent {
     uuid: String,
-    #[serde(default, deserialize_with = "seconds")]
+    #[serde(default, deserialize_with = "deserialize_timestamp")]
     timestamp: u64,
 }
 
 /// Parses a timestamp given as a number or a string. Any other JSON value counts as 0.
-fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
+fn deserialize_timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
     let written = <&RawValue>::deserialize(value)?;
     Ok(written.get().trim_matches('"').parse().unwrap_or(0))
 }
@@ -51,29 +51,41 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
         let Upload { writer, body, _permit, .. } = upload;
         let offers: Vec<PushOffer> = serde_json::from_slice(&body)
             .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
-        let choose = move |reader: &EventReader<'_>| {
-            // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
-            let offered: BTreeSet<_> =
-                offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
-            let mut visible = BTreeSet::new();
-            let all_formats = reader.with_other_formats();
-            for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
-                // A server that has pulled the event offers it under the mapped UUID.
-                visible.extend(all_formats.sees(&reader.events.stored_uuid(event)?)?.then_some(*event));
-            }
-            let mut own = reader.own_versions(&offered)?;
-            for (event, version) in &mut own {
-                // If this hub served the event with a raised timestamp, a copy with that timestamp is not a newer version.
-                *version = reader.served_timestamp(event)?.unwrap_or_default().max(*version);
-            }
-            Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
-        };
+
         let started = Instant::now();
-        let wanted: Vec<OfferedEvent> = api.read(&writer, choose).await?;
+        let wanted = api.read(&writer, move |reader| select_wanted_events(reader, offers)).await?;
         pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
     run_to_completion(work).await
+}
+
+/// Keeps the offered events that the server should push. A hidden event is treated like an absent one.
+fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Result<Vec<OfferedEvent>> {
+    // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
+    let offered: BTreeSet<_> =
+        offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
+
+    let mut visible = BTreeSet::new();
+    let all_formats = reader.with_other_formats();
+    for event in &offered {
+        if reader.is_cancelled() {
+            break;
+        }
+        // A server that has pulled the event offers it under the mapped UUID.
+        if all_formats.sees(&reader.events.stored_uuid(event)?)? {
+            visible.insert(*event);
+        }
+    }
+
+    let mut own_versions = reader.own_versions(&offered)?;
+    for (event, version) in &mut own_versions {
+        // If this hub served the event with a raised timestamp, a copy with that timestamp is not a newer version.
+        *version = reader.served_timestamp(event)?.unwrap_or_default().max(*version);
+    }
+
+    let events = offers.into_iter().map(|offer| offer.event);
+    Ok(events.filter(|event| is_wanted(event, &own_versions, &visible)).collect())
 }
 
 /// Signals support for event reports. A MISP server omits them from pushes unless this response has a `description`.

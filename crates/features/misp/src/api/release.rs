@@ -10,29 +10,38 @@ use super::error::{Result, forbidden};
 
 /// Lists the recipients and counts withheld elements by reason. Adds a `warning` if no other hub receives the event.
 pub(super) fn release(report: &PublishResponse) -> Result<Value> {
-    let refused = |reason: &str| forbidden(format!("Event not published: {reason}."));
-    let Some(object) = report.objects.first() else { return Err(refused("it is empty")) };
+    let refusal = |reason: &str| forbidden(format!("Event not published: {reason}."));
+    let Some(object) = report.objects.first() else { return Err(refusal("it is empty")) };
     if let Some(reason) = &object.refused {
-        return Err(refused(reason.lines().next().unwrap_or_default()));
+        return Err(refusal(reason.lines().next().unwrap_or_default()));
     }
+
     let recipients = recipients(object);
     if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
-        return Err(refused(&reasons(object)));
+        return Err(refusal(&reasons(object)));
     }
-    let mut held = BTreeMap::<&str, BTreeSet<usize>>::new();
-    for held_unit in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
-        held.entry(&held_unit.words).or_default().insert(held_unit.unit.position);
-    }
-    let held: BTreeMap<&str, usize> = held.into_iter().map(|(text, units)| (text, units.len())).collect();
+
+    let held = count_withheld_units(object);
     let goes_out = report.hold.as_ref().map(|hold| hold.due);
     let mut release = json!({ "to": recipients, "queued": object.queued, "held": held, "goes_out": goes_out });
-    if let Some(fields) = release.as_object_mut().filter(|_| !object.quality.is_empty()) {
-        fields.insert("advice".to_owned(), advice(&object.quality).into());
-    }
-    if let Some(fields) = release.as_object_mut().filter(|_| recipients.is_empty()) {
-        fields.insert("warning".to_owned(), warning(object).into());
+    if let Some(fields) = release.as_object_mut() {
+        if !object.quality.is_empty() {
+            fields.insert("advice".to_owned(), advice(&object.quality).into());
+        }
+        if recipients.is_empty() {
+            fields.insert("warning".to_owned(), warning(object).into());
+        }
     }
     Ok(release)
+}
+
+/// Counts the withheld units for each reason. A unit that is withheld from several hubs counts once.
+fn count_withheld_units(object: &PublishedObject) -> BTreeMap<&str, usize> {
+    let mut units_by_reason = BTreeMap::<&str, BTreeSet<usize>>::new();
+    for held in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
+        units_by_reason.entry(&held.words).or_default().insert(held.unit.position);
+    }
+    units_by_reason.into_iter().map(|(reason, units)| (reason, units.len())).collect()
 }
 
 fn warning(object: &PublishedObject) -> String {
@@ -48,7 +57,10 @@ fn advice(quality: &QualityFindings) -> Vec<String> {
         .listed
         .iter()
         .map(|listed| format!("Likely a false positive: {} is on `{}` ({}).", listed.label, listed.list, listed.entry));
-    let guarded = quality.guarded.iter().map(|it| format!("Shared, but never blocked: {} is {}.", it.value, it.reason));
+    let guarded = quality
+        .guarded
+        .iter()
+        .map(|finding| format!("Shared, but never blocked: {} is {}.", finding.value, finding.reason));
     let lacks = quality.lacks.iter().map(|lack| format!("The event lacks {}: {}.", lack.what, lack.advice));
     listed.chain(guarded).chain(lacks).collect()
 }

@@ -22,36 +22,47 @@ const REPORT: ElementKind = ElementKind::Report;
 /// Lists the reports of all visible events, or of the event `event_id`.
 #[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
 pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
-    let named = |name: &Value| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found);
-    let event = params.fields.get("event_id").map(named).transpose()?;
+    let event = match params.fields.get("event_id") {
+        Some(id) => Some(id.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found)?),
+        None => None,
+    };
+
     let work = move |reader: &EventReader<'_>| {
-        let mut lines = Vec::new();
+        let mut reports = Vec::new();
         let mut bytes = 0;
-        let mut add = |event: Option<EventView>| {
-            for portion in event.iter().flat_map(EventView::readable) {
-                let reports = portion.elements(&|kind, _| kind == REPORT);
-                for report in reports.iter().filter(|report| !is_true(report.fields.get("deleted"))) {
-                    let line = json!({ REPORT.key(): report.fields });
-                    bytes += line.to_string().len();
-                    lines.push(line);
+
+        if let Some(name) = event {
+            let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
+            bytes += append_reports(&event, &mut reports);
+        } else {
+            // The index narrows the scan to the events that have reports.
+            let query = reader.query(&IndexSelection::with_kinds([REPORT]))?;
+            reader.unmarked().each_listed(ListingScope::WithDrafts, &query, &mut |listed| {
+                if let Some(event) = listed.open()? {
+                    bytes += append_reports(&event, &mut reports);
                 }
-            }
-            if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
-        match event {
-            Some(name) => {
-                let _ = add(Some(reader.current(name)?.ok_or_else(ApiError::event_not_found)?));
-            }
-            None => {
-                let query = reader.query(&IndexSelection::with_kinds([REPORT]))?;
-                reader
-                    .unmarked()
-                    .each_listed(ListingScope::WithDrafts, &query, &mut |listed| Ok(add(listed.open()?)))?;
-            }
+                Ok(if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            })?;
         }
-        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+
+        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(reports) }
     };
     api.look_up(&caller, work).await.map(Json)
+}
+
+/// Appends the event's reports that are not deleted. Returns their size as JSON, in bytes.
+fn append_reports(event: &EventView, reports: &mut Vec<Value>) -> usize {
+    let mut bytes = 0;
+    for portion in event.readable() {
+        for report in portion.elements(&|kind, _| kind == REPORT) {
+            if !is_true(report.fields.get("deleted")) {
+                let item = json!({ REPORT.key(): report.fields });
+                bytes += item.to_string().len();
+                reports.push(item);
+            }
+        }
+    }
+    bytes
 }
 
 /// One report.

@@ -72,14 +72,19 @@ pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingV
     let is_of_others = move |api: &ApiState| Ok(api.contributions.is_of_others(&event, &organisation)?);
     let was_addressed = move |api: &ApiState| Ok(api.publisher.was_addressed(&event)?);
     let may_publish = pending.is_published && caller.publishes && !blocking(api, is_of_others).await?;
-    let is_amended = pending.source_version.is_some();
-    let is_waiting =
-        pending.before.as_ref().is_some_and(|before| matches!(before.state, ContributionStatus::Submitted));
-    // Adding a note or cluster must not release an event that awaits review, nor replace recipients that an operator chose.
-    match may_publish && !(is_amended && (is_waiting || blocking(api, was_addressed).await?)) {
-        true => publish_now(api, caller, pending).await,
-        false => keep(api, caller.clone(), pending).await,
+    if !may_publish {
+        return keep(api, caller.clone(), pending).await;
     }
+
+    // Adding a note or cluster must not release an event that awaits review, nor replace recipients that an
+    // operator chose.
+    let is_amended = pending.source_version.is_some();
+    let awaits_review = pending.before.as_ref().is_some_and(|previous| previous.state == ContributionStatus::Submitted);
+    if is_amended && (awaits_review || blocking(api, was_addressed).await?) {
+        return keep(api, caller.clone(), pending).await;
+    }
+
+    publish_now(api, caller, pending).await
 }
 
 async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<SavedEvent> {
@@ -96,44 +101,55 @@ async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> R
     blocking(api, work).await
 }
 
+/// Publishes a version without review, and records it as the contribution of the caller's organisation.
 async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
     // Share the document instead of moving it: if publishing is delayed, a copy is kept for its organisation to read.
     let document = PublishDocument::from(std::mem::take(&mut pending.document));
+
+    // Claim the event for the organisation first. If publishing fails, the claim is reverted.
     let claimed = contribution(api, caller, &pending, ContributionStatus::Published);
     let claim = move |api: &ApiState| {
         cancel_hold(api, &pending)?;
-        let before = api.contributions.claim(&claimed)?;
-        Ok((pending, claimed, before))
+        let previous = api.contributions.claim(&claimed)?;
+        Ok((pending, claimed, previous))
     };
-    let (pending, claimed, before) = blocking(api, claim).await?;
+    let (pending, claimed, previous) = blocking(api, claim).await?;
+
     let published = api.publisher.publish_from_gateway(document.clone()).await;
     let published = published.map_err(ApiError::from).and_then(|report| Ok((release(&report)?, report)));
     let (release, report) = match published {
         Ok(published) => published,
-        Err(error) => return Err(disclaim(api, claimed, before, error).await),
+        Err(error) => return Err(disclaim(api, claimed, previous, error).await),
     };
     let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
+
     let contribution = contribution(api, caller, &pending, state.clone());
     let contributions = api.contributions.clone();
     let event = pending.event;
     let is_on_hold = state == ContributionStatus::OnHold;
-    let remember = move || contributions.record_release(contribution, is_on_hold, &document);
-    if let Ok(Err(error)) = cresset_tasks::spawn_blocking(remember).await {
+    let record_release = move || contributions.record_release(contribution, is_on_hold, &document);
+    if let Ok(Err(error)) = cresset_tasks::spawn_blocking(record_release).await {
         // It is published already, so the request must not fail.
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
-    let noted = api.read(caller, move |reader| Ok(reader.record(AccessAction::Published, &event)?));
-    if noted.await.is_err() {
+
+    let logged = api.read(caller, move |reader| Ok(reader.record(AccessAction::Published, &event)?));
+    if logged.await.is_err() {
         tracing::error!("cannot write to the access log");
     }
+
     Ok(SavedEvent { event, title: pending.title, state, release: Some(release) })
 }
 
 /// If the previous version is waiting for its hold window to end, cancels it, so that only the corrected version is sent.
 fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
-    let on_hold = pending.before.as_ref().filter(|before| before.state == ContributionStatus::OnHold);
-    Ok(on_hold.map_or(Ok(()), |on_hold| api.contributions.cancel_hold(on_hold))?)
+    if let Some(previous) = &pending.before
+        && previous.state == ContributionStatus::OnHold
+    {
+        api.contributions.cancel_hold(previous)?;
+    }
+    Ok(())
 }
 
 /// Reverts the ownership claim on an event after a failed publish; returns the error for the caller.
@@ -198,7 +214,12 @@ pub(super) async fn respond(
             if is_brief { reader.brief().current(name)?.map(EventView::brief) } else { reader.current(name)? };
         Ok(event.map(|event| (event, change)))
     };
-    let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
+
+    let mut release = Fields::new();
+    if let Some(section) = saved.release {
+        release.insert("Release".to_owned(), section);
+    }
+
     match document(api.clone(), caller.clone(), release.clone(), find).await {
         Err(error) if error.is_not_found() => {
             // The event is not in the log yet, so return a minimal response.
@@ -212,7 +233,7 @@ pub(super) async fn respond(
             response.extend(release);
             Ok(Json(response).into_response())
         }
-        shown => shown,
+        result => result,
     }
 }
 

@@ -79,43 +79,60 @@ async fn rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSe
     search(api, caller, url::parameters(params, url::positions(scope))?, scope).await
 }
 
+/// Runs a search as `caller`, and streams the results in the requested format.
 async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSearchScope) -> Result<Response> {
     let criteria = SearchCriteria::read(&params, scope, api.hub.now().0)?;
-    let form = SearchOutputOptions::of(&params, scope)?;
-    let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
-    if form.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
+    let options = SearchOutputOptions::of(&params, scope)?;
+    let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
+    if options.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
         let message =
             "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
         return Err(ApiError::bad_request(message));
     }
+
     let publisher = api.publisher.clone();
     let started = Instant::now();
-    let selection = criteria.selection();
-    let is_lookup =
-        selection.required.iter().flatten().any(|it| matches!(it, IndexFeature::Value(_) | IndexFeature::Element(_)))
-            || !criteria.required_words().is_empty();
+    let is_lookup = is_value_lookup(&criteria);
     let lane = if is_lookup { ReadLane::Lookup } else { ReadLane::Bulk };
-    let response = stream(api, caller, form.output().in_lane(lane), move |reader, out| {
+
+    let response = stream(api, caller, options.output().in_lane(lane), move |reader, out| {
         let reader = reader.with_other_formats();
-        let reader = &if form.has_single_elements() { reader.for_attributes(&criteria)? } else { reader };
+        let reader = &if options.has_single_elements() { reader.for_attributes(&criteria)? } else { reader };
         let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();
-        let screen = DetectionResultFilter::new(reader, &criteria, &form)?;
-        let lists = guard.warning_lists();
-        let screen = screen.as_ref();
-        let search = RestSearch { reader, query: &query, criteria: &criteria, form: &form, lists, screen };
+        let detection = DetectionResultFilter::new(reader, &criteria, &options)?;
+        let search = RestSearch {
+            reader,
+            query: &query,
+            criteria: &criteria,
+            form: &options,
+            lists: guard.warning_lists(),
+            screen: detection.as_ref(),
+        };
+
         let page = search.run()?;
-        let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
-        out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);
+
+        // Say so if a block list is empty only because PAP labels forbid acting on the matches.
+        let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
+        out.headers = options.headers(page.count, page.skipped, is_emptied_by_pap);
         search.write(page, out)?;
-        out.write_all(form.ending(is_emptied_by_pap).as_bytes()).map_err(write_failed)
+        out.write_all(options.ending(is_emptied_by_pap).as_bytes()).map_err(write_failed)
     });
     let response = response.await;
+
     // Pad the latency: the index also finds hidden events, and the time to filter them out could reveal them.
     if is_lookup {
         pad_search(started).await;
     }
     response
+}
+
+/// Whether a search asks for particular values, elements or words, as opposed to a bulk export.
+fn is_value_lookup(criteria: &SearchCriteria) -> bool {
+    let selection = criteria.selection();
+    let mut features = selection.required.iter().flatten();
+    features.any(|feature| matches!(feature, IndexFeature::Value(_) | IndexFeature::Element(_)))
+        || !criteria.required_words().is_empty()
 }
 
 struct RestSearch<'r, 'a> {
@@ -129,52 +146,54 @@ struct RestSearch<'r, 'a> {
 }
 
 impl RestSearch<'_, '_> {
+    /// Collects the requested page of results.
     fn run(&self) -> Result<RestSearchPage> {
         let Self { reader, criteria, form, .. } = *self;
         if form.format == ReturnFormat::Text && criteria.is_plain() && !form.without_listed {
             return self.list_values();
         }
+
         let mut page = RestSearchPage::new(criteria, form.format);
-        let mut visit = |event: Option<EventView>| -> Result<ControlFlow<()>, ContributionError> {
-            let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
-            Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-        };
-        // Events are sorted by their records or index lines, before any is opened.
-        let order = criteria.order.as_ref().filter(|order| order.is_by_event());
-        let mut ordered = Vec::new();
-        // Events selected by an index nearly always match, so open them directly. Otherwise check the cached index entry first.
-        let is_selective = !self.query.terms.is_empty() && order.is_none();
         let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
-        let mut look_at = |listed: &ListedEvent<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
-            let published = listed.published();
-            let needs_line = published.is_none() || criteria.asks_for_event_fields();
-            if !published.is_none_or(accept) {
+        // An order by event comes from records or index entries, so events are sorted before any is opened.
+        let event_order = criteria.order.as_ref().filter(|order| order.is_by_event());
+        let mut to_sort = Vec::new();
+        // Events selected by an index nearly always match, so they are opened without checking their entries first.
+        let is_selective = !self.query.terms.is_empty() && event_order.is_none();
+
+        let mut visit = |listed: &ListedEvent<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
+            match listed.published() {
+                Some(handle) if !accept(handle) => return Ok(ControlFlow::Continue(())),
+                Some(_) if is_selective => return self.fill_page(self.open_if_matching(listed)?, &mut page),
+                _ => {}
+            }
+            if !self.entry_may_match(listed)? {
                 return Ok(ControlFlow::Continue(()));
             }
-            if is_selective && published.is_some() {
-                let may_hold = |event: &EventView| event.index_line().is_some_and(|line| criteria.may_hold(&line));
-                return visit(listed.open()?.filter(|event| !needs_line || may_hold(event)));
+
+            let Some(order) = event_order else { return self.fill_page(listed.open()?, &mut page) };
+            if let Some(key) = listed.sort_key(order)? {
+                to_sort.push((key, *listed.uuid()));
             }
-            if needs_line && !listed.line()?.is_some_and(|line| criteria.may_hold(&line)) {
-                return Ok(ControlFlow::Continue(()));
-            }
-            let Some(order) = order else { return visit(listed.open()?) };
-            ordered.extend(listed.sort_key(order)?.map(|key| (key, *listed.uuid())));
             Ok(ControlFlow::Continue(()))
         };
-        if is_selective || (order.is_none() && !criteria.asks_for_event_fields()) {
+
+        let opens_every_event = is_selective || (event_order.is_none() && !criteria.asks_for_event_fields());
+        if opens_every_event {
             // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            reader.each_to_open(self.listing(), self.query, accept, expected, &mut look_at)?;
+            reader.each_to_open(self.listing(), self.query, accept, expected, &mut visit)?;
         } else {
-            reader.each_listed(self.listing(), self.query, &mut look_at)?;
+            reader.each_listed(self.listing(), self.query, &mut visit)?;
         }
-        ordered.sort_unstable();
-        for (_, uuid) in ordered {
-            if visit(reader.listed(self.listing(), uuid)?)?.is_break() {
+
+        to_sort.sort_unstable();
+        for (_, uuid) in to_sort {
+            if self.fill_page(reader.listed(self.listing(), uuid)?, &mut page)?.is_break() {
                 break;
             }
         }
+
         if page.is_too_long() {
             return Err(ApiError::too_long());
         }
@@ -182,28 +201,70 @@ impl RestSearch<'_, '_> {
         Ok(page)
     }
 
+    /// Opens a published event, and returns it if it passes the filters on event fields.
+    fn open_if_matching(&self, listed: &ListedEvent<'_, '_>) -> Result<Option<EventView>, ContributionError> {
+        let Some(event) = listed.open()? else { return Ok(None) };
+        if self.criteria.asks_for_event_fields()
+            && !event.index_line().is_some_and(|line| self.criteria.may_hold(&line))
+        {
+            return Ok(None);
+        }
+        Ok(Some(event))
+    }
+
+    /// Whether an event may match, judging by its index entry. That of a published event is read only if needed.
+    fn entry_may_match(&self, listed: &ListedEvent<'_, '_>) -> Result<bool, ContributionError> {
+        if listed.published().is_some() && !self.criteria.asks_for_event_fields() {
+            return Ok(true);
+        }
+        Ok(listed.line()?.is_some_and(|line| self.criteria.may_hold(&line)))
+    }
+
+    /// Adds the matches of an event, if there is one. Breaks once the page is full or too long.
+    fn fill_page(
+        &self,
+        event: Option<EventView>,
+        page: &mut RestSearchPage,
+    ) -> Result<ControlFlow<()>, ContributionError> {
+        let has_room = match event {
+            Some(event) => self.look_into(&event, page)?,
+            None => true,
+        };
+        Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    }
+
     /// Runs a plain search for a list of values, which renders only the events that need it.
     fn list_values(&self) -> Result<RestSearchPage> {
         let Self { reader, criteria, form, .. } = *self;
         let mut page = RestSearchPage::new(criteria, form.format);
+
         for handle in reader.scan(self.query) {
             let handle = &handle?;
-            let is_selected = criteria.accept_published(handle.object.version, handle.stored)
-                && (!criteria.asks_for_event_fields()
-                    || reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line)));
-            if !is_selected {
+            if !criteria.accept_published(handle.object.version, handle.stored) {
                 continue;
             }
-            let has_room = if let Some(mut found) = reader.plain_matches(handle, criteria)? {
-                self.screen.map_or(Ok(()), |screen| screen.retain(handle, &mut found))?;
-                page.add(matches::lines(found))
+            if criteria.asks_for_event_fields()
+                && !reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line))
+            {
+                continue;
+            }
+
+            // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
+            let has_room = if let Some(mut indicators) = reader.plain_matches(handle, criteria)? {
+                if let Some(filter) = self.screen {
+                    filter.retain(handle, &mut indicators)?;
+                }
+                page.add(matches::lines(indicators))
+            } else if let Some(event) = reader.content(handle)? {
+                self.look_into(&event, &mut page)?
             } else {
-                reader.content(handle)?.map_or(Ok(true), |event| self.look_into(&event, &mut page))?
+                true
             };
             if !has_room {
                 break;
             }
         }
+
         if page.is_too_long() { Err(ApiError::too_long()) } else { Ok(page) }
     }
 
@@ -217,7 +278,8 @@ impl RestSearch<'_, '_> {
     /// Whether the search would have a result if PAP allowed it.
     fn is_limited_by_pap(&self) -> Result<bool> {
         let mut criteria = self.criteria.clone();
-        (criteria.page, criteria.order) = (Page { limit: Some(1), before: 0 }, None);
+        criteria.page = Page { limit: Some(1), before: 0 };
+        criteria.order = None;
         let probe = RestSearch { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
         Ok(!probe.run()?.is_empty())
     }
@@ -229,10 +291,13 @@ impl RestSearch<'_, '_> {
             if !self.is_found(event)? {
                 return Ok(true);
             }
+
+            // These formats have one result for each event. The others list its attributes.
             if matches!(form.format, ReturnFormat::Json | ReturnFormat::Stix) {
                 return self.add_event(event, page);
             }
         }
+
         let mut sightings = self.sightings(event)?;
         for portion in event.readable() {
             let mut portion = self.screened(portion)?;
@@ -282,12 +347,17 @@ impl RestSearch<'_, '_> {
     ) -> Result<Result<()>, StoreError> {
         let with_related = self.form.with_related && self.form.format == ReturnFormat::Json;
         let mut related = if with_related { self.reader.related(event)? } else { RelatedEvents::default() };
-        let mut failure = None;
+
+        let mut store_error = None;
         let change = |portion: &mut ServedEvent| {
-            if let Some(Err(error)) = self.screen.map(|screen| screen.apply(portion)) {
+            // This callback cannot fail. So that nothing unfiltered is written, empty the portion and fail afterwards.
+            if let Some(filter) = self.screen
+                && let Err(error) = filter.apply(portion)
+            {
                 portion.retain(|_| false);
-                failure = Some(error);
+                store_error = Some(error);
             }
+
             portion.add_sightings(&mut sightings);
             if self.form.without_listed {
                 self.leave_out_listed(portion);
@@ -299,11 +369,15 @@ impl RestSearch<'_, '_> {
             }
             self.form.detail.element(portion.fields_mut(), self.lists);
         };
+
         let written = match self.form.format {
             ReturnFormat::Stix => write_stix(event, change, shared, out),
             _ => write(event, change, &Fields::new(), out),
         };
-        failure.map_or(Ok(written), Err)
+        match store_error {
+            Some(error) => Err(error),
+            None => Ok(written),
+        }
     }
 
     fn write(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
@@ -357,16 +431,20 @@ fn write_stix(
     let mut separator = "";
     let mut write =
         |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_failed);
+
     let mut converter = EventConverter::default();
-    let mut last = None;
+    let mut metadata = None;
     for portion in event.portions() {
         let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
         change(&mut portion);
         converter.add(&portion).iter().try_for_each(&mut write)?;
+
         portion.retain_metadata();
-        last = Some(portion);
+        metadata = Some(portion);
     }
-    let report = converter.finish(&last.ok_or_else(ApiError::event_not_found)?);
+
+    // The report that ties the objects together needs only the event's metadata, which every portion has.
+    let report = converter.finish(&metadata.ok_or_else(ApiError::event_not_found)?);
     report.shared.into_iter().for_each(|object| shared.add(object));
     report.results.iter().flatten().try_for_each(write)
 }

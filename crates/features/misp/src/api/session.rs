@@ -107,14 +107,17 @@ fn user_line(account: &Account) -> Value {
     })
 }
 
+/// Describes an account's permissions as a MISP role.
 fn role(account: &Account) -> Value {
+    let name = match (account.publishes, account.contributes) {
+        (true, _) => "Publisher",
+        (false, true) => "Contributor",
+        (false, false) => "Reader",
+    };
+
     json!({
         "id": "1",
-        "name": match (account.publishes, account.contributes) {
-            (true, _) => "Publisher",
-            (false, true) => "Contributor",
-            (false, false) => "Reader",
-        },
+        "name": name,
         "perm_auth": true,
         "perm_add": account.may_write(),
         "perm_modify": account.may_write(),

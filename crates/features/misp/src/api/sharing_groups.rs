@@ -71,13 +71,12 @@ fn line(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
     let host = host(&api.hub);
     let uuid = uuid_of(group);
     let own = organisation_of(account);
-    let is_host = own.uuid == host.uuid;
-    let organisations = [Some(host.clone()), (!is_host).then_some(own)].into_iter().flatten();
-    let organisation = |of: &Organisation| {
-        let id = number_of(&of.uuid).to_string();
-        json!({ "id": id, "name": of.name, "uuid": of.uuid.hyphenated() })
-    };
-    let member = |of: Organisation| json!({ "org_id": number_of(&of.uuid).to_string(), "extend": false, "Organisation": organisation(&of) });
+
+    let mut members = vec![member_to_json(&host)];
+    if own.uuid != host.uuid {
+        members.push(member_to_json(&own));
+    }
+
     json!({
         "SharingGroup": {
             "id": number_of(&uuid).to_string(),
@@ -91,10 +90,20 @@ fn line(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
             "local": false,
             "roaming": false,
         },
-        "Organisation": organisation(&host),
-        "SharingGroupOrg": organisations.map(member).collect::<Vec<_>>(),
+        "Organisation": organisation_to_json(&host),
+        "SharingGroupOrg": members,
         "SharingGroupServer": [],
         "editable": false,
         "deletable": false,
     })
+}
+
+fn member_to_json(member: &Organisation) -> Value {
+    let id = number_of(&member.uuid).to_string();
+    json!({ "org_id": id, "extend": false, "Organisation": organisation_to_json(member) })
+}
+
+fn organisation_to_json(organisation: &Organisation) -> Value {
+    let id = number_of(&organisation.uuid).to_string();
+    json!({ "id": id, "name": organisation.name, "uuid": organisation.uuid.hyphenated() })
 }

@@ -51,6 +51,7 @@ pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> 
         };
         Ok(reader.report(&attributes, &report)?)
     });
+
     match added.await?.last() {
         Some(added) => Ok(Json(json!({ "Sighting": added.numbered(api.events.ids.numbering()) }))),
         None => {
@@ -144,6 +145,7 @@ pub(super) async fn search_context(api: Api, caller: Caller, params: MispParams)
     search_in(api, caller, params, context).await
 }
 
+/// Validates a search for sightings, runs it, and responds in the form of MISP's `restSearch`.
 async fn search_in(State(api): Api, caller: Caller, params: MispParams, context: SightingScope) -> Result<Response> {
     let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
     SightingCriteria::refuse_unknown(&params.fields)?;
@@ -153,23 +155,13 @@ async fn search_in(State(api): Api, caller: Caller, params: MispParams, context:
     if context != SightingScope::Anything && criteria.subjects.is_none() {
         return Err(ApiError::bad_request("An `id` or `uuid` must be provided if the context is set."));
     }
+
     // Sent by servers that pull, which get no drafts.
     let is_pull = params.fields.contains_key("includeUuid");
     let found = find(api.clone(), caller, criteria, context, is_pull).await?;
     let count = found.len();
 
-    let uuid = |stored: &ObjectUuid| if is_pull { portable_uuid(stored) } else { *stored }.hyphenated();
-    let line = |found: SightingWithContext| {
-        let SightingWithContext { sighting, value, attribute, event } = found;
-        let mut fields = sighting.with_reporter_numbered(api.events.ids.numbering());
-        fields.insert("value".to_owned(), value);
-        fields.insert("attribute_uuid".to_owned(), uuid(&sighting.sighting.attribute).into());
-        fields.insert("event_uuid".to_owned(), uuid(&sighting.sighting.event).into());
-        fields.extend(attribute.map(|attribute| ("Attribute".to_owned(), attribute)));
-        fields.extend(event.map(|event| ("Event".to_owned(), event)));
-        json!({ "Sighting": fields })
-    };
-    let lines: Vec<Value> = found.into_iter().map(line).collect();
+    let lines: Vec<Value> = found.into_iter().map(|sighting| sighting.into_search_result(&api, is_pull)).collect();
     Ok(([(RESULT_COUNT, count.to_string())], Json(json!({ "response": lines }))).into_response())
 }
 
@@ -209,6 +201,7 @@ async fn listed(api: &Arc<ApiState>, caller: Caller, criteria: SightingCriteria,
     Ok(Json(found.iter().map(|found| found.sighting.listed_numbered(api.events.ids.numbering())).collect()))
 }
 
+/// Returns the requested page of matching sightings, newest first.
 async fn find(
     api: Arc<ApiState>,
     caller: Caller,
@@ -223,48 +216,14 @@ async fn find(
             Some(_) => reader.with_other_formats(),
             None => reader.with_other_formats().unmarked(),
         };
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        let open =
-            |reader: &EventReader<'_>, name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
-        let mut add = |event: EventView, attribute: Option<ObjectUuid>| {
-            let seen = if is_pull { reader.sightings(event.uuid())? } else { reader.current_sightings(&event)? };
-            let seen = seen.into_iter().filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
-            let seen: Vec<ServedSighting> = seen.filter(|seen| criteria.accept(seen)).collect();
-            for one in about(seen, &event, &criteria) {
-                bytes += one.bytes();
-                found.push(one);
-                if bytes > RESPONSE_BYTES_MAX {
-                    return Err(ApiError::too_long());
-                }
-            }
-            // The client has disconnected.
-            if reader.is_cancelled() { Err(ApiError::too_long()) } else { Ok(()) }
-        };
-        match (context, &criteria.subjects) {
-            (SightingScope::Event, Some(events)) => {
-                for name in events {
-                    open(reader, *name)?.map_or(Ok(()), |event| add(event, None))?;
-                }
-            }
-            (SightingScope::Attribute, Some(attributes)) => {
-                for name in attributes {
-                    let Some(found_at) = reader.attribute(*name)? else { continue };
-                    let reader = reader.matching(vec![SearchTerm::Element(found_at.attribute)]);
-                    let event = open(&reader, EventName::Uuid(found_at.event))?;
-                    event.map_or(Ok(()), |event| add(event, Some(found_at.attribute)))?;
-                }
-            }
-            _ => {
-                for event in reader.sighted_events()? {
-                    open(reader, EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
-                }
-            }
-        }
+        let collector = SightingCollector { reader, criteria: &criteria, is_pull, sightings: Vec::new(), bytes: 0 };
+        let mut found = collector.collect(context)?;
+
         found.sort_by_key(|found| std::cmp::Reverse(found.sighting.sighting.seen));
         Ok(found.into_iter().skip(criteria.page.skipped()).take(criteria.page.taken()).collect::<Vec<_>>())
     });
     let found = found.await?;
+
     if found.is_empty() {
         // Pad the latency so that hidden and absent events look alike.
         pad_latency(started).await;
@@ -272,33 +231,112 @@ async fn find(
     Ok(found)
 }
 
+/// Collects matching sightings event by event, up to the size limit of a response.
+struct SightingCollector<'r, 'a> {
+    reader: &'r EventReader<'a>,
+    criteria: &'r SightingCriteria,
+    /// The caller is a server that pulls, and gets no drafts.
+    is_pull: bool,
+    sightings: Vec<SightingWithContext>,
+    bytes: usize,
+}
+
+impl SightingCollector<'_, '_> {
+    /// Collects the sightings of the requested events or attributes, or of all events if none are named.
+    fn collect(mut self, scope: SightingScope) -> Result<Vec<SightingWithContext>> {
+        let reader = self.reader;
+        match (scope, &self.criteria.subjects) {
+            (SightingScope::Event, Some(events)) => {
+                for name in events {
+                    self.add_event(reader, *name, None)?;
+                }
+            }
+            (SightingScope::Attribute, Some(attributes)) => {
+                for name in attributes {
+                    let Some(location) = reader.attribute(*name)? else { continue };
+                    // Load only the part of the event that has the attribute.
+                    let narrowed = reader.matching(vec![SearchTerm::Element(location.attribute)]);
+                    self.add_event(&narrowed, EventName::Uuid(location.event), Some(location.attribute))?;
+                }
+            }
+            _ => {
+                for event in reader.sighted_events()? {
+                    self.add_event(reader, EventName::Uuid(event), None)?;
+                }
+            }
+        }
+
+        Ok(self.sightings)
+    }
+
+    /// Opens an event with `event_reader` and adds its matching sightings: all, or those of one `attribute`.
+    fn add_event(
+        &mut self,
+        event_reader: &EventReader<'_>,
+        name: EventName,
+        attribute: Option<ObjectUuid>,
+    ) -> Result<()> {
+        let event = if self.is_pull { event_reader.event(name)? } else { event_reader.current(name)? };
+        let Some(event) = event else { return Ok(()) };
+
+        let mut sightings =
+            if self.is_pull { self.reader.sightings(event.uuid())? } else { self.reader.current_sightings(&event)? };
+        if let Some(attribute) = attribute {
+            sightings.retain(|served| served.sighting.attribute == attribute);
+        }
+        sightings.retain(|served| self.criteria.accept(served));
+
+        for sighting in about(sightings, &event, self.criteria) {
+            self.bytes += sighting.bytes();
+            self.sightings.push(sighting);
+            if self.bytes > RESPONSE_BYTES_MAX {
+                return Err(ApiError::too_long());
+            }
+        }
+
+        // If the client has disconnected, any error will do to stop the search.
+        if self.reader.is_cancelled() { Err(ApiError::too_long()) } else { Ok(()) }
+    }
+}
+
 /// Joins one event's sightings with the requested attribute and event data.
 fn about(
-    seen: Vec<ServedSighting>,
+    sightings: Vec<ServedSighting>,
     event: &EventView,
     criteria: &SightingCriteria,
 ) -> impl Iterator<Item = SightingWithContext> + use<> {
-    let uuids: HashSet<String> = seen.iter().map(|seen| seen.sighting.attribute.hyphenated()).collect();
-    let mut attributes = HashMap::<String, (Value, Option<Value>)>::new();
-    let mut outline = None;
-    // Most events have no sightings.
-    let portions = (!seen.is_empty()).then(|| event.readable());
-    for portion in portions.into_iter().flatten() {
-        attributes.extend(portion.attributes().filter_map(|(_, fields)| {
-            let uuid = fields.get("uuid").and_then(Value::as_str).filter(|uuid| uuids.contains(*uuid))?;
-            let whole = criteria.with_attribute.then(|| Value::Object(fields.clone()));
-            Some((uuid.to_owned(), (fields.get("value").cloned().unwrap_or_default(), whole)))
-        }));
-        if criteria.with_event {
-            let mut portion = portion.into_owned();
-            portion.retain_metadata();
-            outline = Some(Value::Object(portion.fields().clone()));
+    let sighted: HashSet<String> = sightings.iter().map(|served| served.sighting.attribute.hyphenated()).collect();
+    let mut values = HashMap::new();
+    let mut attributes = HashMap::new();
+    let mut metadata = None;
+
+    // Most events have no sightings, and need not be read.
+    if !sightings.is_empty() {
+        for portion in event.readable() {
+            for (_, fields) in portion.attributes() {
+                let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
+                if !sighted.contains(uuid) {
+                    continue;
+                }
+                values.insert(uuid.to_owned(), fields.get("value").cloned().unwrap_or_default());
+                if criteria.with_attribute {
+                    attributes.insert(uuid.to_owned(), Value::Object(fields.clone()));
+                }
+            }
+
+            if criteria.with_event {
+                let mut portion = portion.into_owned();
+                portion.retain_metadata();
+                metadata = Some(Value::Object(portion.fields().clone()));
+            }
         }
     }
-    seen.into_iter().map(move |sighting| {
-        let about = attributes.get(&sighting.sighting.attribute.hyphenated()).cloned();
-        let (value, attribute) = about.unwrap_or_default();
-        SightingWithContext { sighting, value, attribute, event: outline.clone() }
+
+    // Copy lazily, so that the caller can stop at the size limit.
+    sightings.into_iter().map(move |sighting| {
+        let uuid = sighting.sighting.attribute.hyphenated();
+        let value = values.get(&uuid).cloned().unwrap_or_default();
+        SightingWithContext { sighting, value, attribute: attributes.get(&uuid).cloned(), event: metadata.clone() }
     })
 }
 
@@ -306,6 +344,20 @@ impl SightingWithContext {
     fn bytes(&self) -> usize {
         let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.to_string().len());
         LINE_BYTES + self.value.as_str().map_or(0, str::len) + length(&self.attribute) + length(&self.event)
+    }
+
+    /// Renders the sighting for `restSearch`. A server that pulls gets UUIDs in the form that MISP accepts.
+    fn into_search_result(self, api: &ApiState, is_pull: bool) -> Value {
+        let Self { sighting, value, attribute, event } = self;
+        let format_uuid = |stored: &ObjectUuid| if is_pull { portable_uuid(stored) } else { *stored }.hyphenated();
+
+        let mut fields = sighting.with_reporter_numbered(api.events.ids.numbering());
+        fields.insert("value".to_owned(), value);
+        fields.insert("attribute_uuid".to_owned(), format_uuid(&sighting.sighting.attribute).into());
+        fields.insert("event_uuid".to_owned(), format_uuid(&sighting.sighting.event).into());
+        fields.extend(attribute.map(|attribute| ("Attribute".to_owned(), attribute)));
+        fields.extend(event.map(|event| ("Event".to_owned(), event)));
+        json!({ "Sighting": fields })
     }
 }
 

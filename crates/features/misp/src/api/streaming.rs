@@ -47,15 +47,17 @@ pub(super) async fn stream(
     work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
 ) -> Result<Response> {
     let permit = api.events.permit(output).await.ok_or_else(ApiError::interrupted)?;
+
     // Dropped with this future or with the body, when the client disconnects or times out.
     let request = Arc::new(());
-    let (begin, begun) = oneshot::channel();
+    let (response_sender, response_receiver) = oneshot::channel();
     let mut writer = ResponseWriter {
         headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]),
         written: Vec::new(),
-        connection: ResponseWriterState::Buffering { begin, _permit: permit },
+        connection: ResponseWriterState::Buffering { begin: response_sender, _permit: permit },
         request: Arc::downgrade(&request),
     };
+
     cresset_tasks::spawn_blocking(move || {
         let outcome =
             output.lane().run(|| work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer));
@@ -65,7 +67,9 @@ pub(super) async fn stream(
             Err(error) => writer.begin(Err(error)),
         };
     });
-    begun.await.map_err(|_| ApiError::interrupted())?
+
+    // The response arrives when `work` ends or the buffer is full, whichever comes first.
+    response_receiver.await.map_err(|_| ApiError::interrupted())?
 }
 
 impl ResponseWriter {

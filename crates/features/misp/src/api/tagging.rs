@@ -33,10 +33,12 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
     let TaggingRequest { caller, element, tag, is_local } = request;
     let work = async move {
         let name = tag.clone();
-        let note = move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
-        if on_event_of_others(&api, &caller, element, note).await?.is_some() {
+        let attach_local =
+            move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
+        if on_event_of_others(&api, &caller, element, attach_local).await?.is_some() {
             return Ok(success(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
+
         let name = tag.clone();
         let attach = move |element: &Element<'_>| {
             let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
@@ -60,17 +62,21 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
 pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, request: TaggingRequest) -> JsonResult {
     let TaggingRequest { caller, element, tag, .. } = request;
     let work = async move {
+        // On another organisation's event, only a local tag can be removed.
         let name = tag.clone();
-        let forget =
+        let remove_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
-        match on_event_of_others(&api, &caller, element, forget).await? {
+        match on_event_of_others(&api, &caller, element, remove_local).await? {
             Some(true) => return Ok(success(uri.path(), &format!("Tag {tag} successfully removed."))),
             Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
             None => {}
         }
+
         let name = tag.clone();
         let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
         let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, remove).await?;
+
+        // A label that is derived from the marking is still served after the edit.
         let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
         if element.is_some_and(|element| element.has_tag(&tag)) {
             return Err(ApiError::bad_request(

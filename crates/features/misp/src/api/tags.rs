@@ -52,17 +52,19 @@ pub(super) async fn search(State(api): Api, caller: Caller, params: MispParams) 
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn add(params: MispParams) -> JsonResult {
-    let given = params.fields.get("Tag").and_then(Value::as_object).unwrap_or(&params.fields);
-    let text = |key: &str| given.get(key).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned);
-    let is_set = |key: &str| is_true(given.get(key)) || text(key).is_some_and(|text| text != "0");
+    let fields = params.fields.get("Tag").and_then(Value::as_object).unwrap_or(&params.fields);
+    let text = |key: &str| fields.get(key).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned);
+    let is_set = |key: &str| is_true(fields.get(key)) || text(key).is_some_and(|text| text != "0");
+
     // These restrictions would not be enforced.
     if ["org_id", "user_id", "local_only"].into_iter().any(is_set)
-        || given.get("exportable").is_some_and(|flag| !is_true(Some(flag)))
+        || fields.get("exportable").is_some_and(|flag| !is_true(Some(flag)))
     {
         return Err(ApiError::bad_request(
             "This server does not store tag settings. Attach a tag with `local` to keep it in your organisation.",
         ));
     }
+
     let name = text("name").ok_or_else(|| ApiError::bad_request("Name the tag in `name`."))?;
     Ok(Json(json!({ "Tag": line((&(name, text("colour").unwrap_or_default()), &TagUsage::default())) })))
 }

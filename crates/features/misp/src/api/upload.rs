@@ -45,12 +45,14 @@ pub(super) struct Upload {
 impl FromRequest<Arc<ApiState>> for Upload {
     type Rejection = ApiError;
 
+    /// Checks that the caller may write, then reads and decodes the body, within the limits on concurrent uploads.
     async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let writer = Caller::from_request_parts(&mut parts, api).await?;
         if !writer.may_write() {
             return Err(ApiError::read_only_account());
         }
+
         let path = parts.extract::<RawPathParams>().await;
         let path = path.map_err(|_| ApiError::bad_request("The path of the request cannot be read."))?;
         let is_server = is_misp_server(&parts.headers);
@@ -63,11 +65,14 @@ impl FromRequest<Arc<ApiState>> for Upload {
             }
         }
         let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
+
         // One transfer at a time for each organisation, so that its slow clients leave a permit for others.
-        let arriving = api.arriving.of(writer.organisation.uuid).acquire_owned().await;
+        let transfer_permit = api.arriving.of(writer.organisation.uuid).acquire_owned().await;
         let permit = api.uploads.clone().acquire_owned().await.ok();
         let body = read_body(body, DOCUMENT_BYTES_MAX).await?;
-        drop(arriving);
+        drop(transfer_permit);
+
+        // A MISP server that pushes asks for a brief response.
         let may_push = is_brief && (is_server || writer.kind == ClientKind::Organisation);
         let prepare = move |api: &ApiState| {
             let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
@@ -80,6 +85,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
             Ok((is_push, body))
         };
         let (is_push, body) = blocking(api, prepare).await?;
+
         Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
     }
 }

@@ -59,6 +59,7 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
     let found = api.read(&caller, move |_| {
         let guard = publisher.benign.guard();
         let lists = guard.warning_lists();
+
         let hits = |value: String| {
             let hits = lists.find_untyped(&value).into_iter().map(|hit| {
                 json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })
@@ -69,6 +70,7 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
         Ok(values.into_iter().filter_map(hits).collect::<Map<String, Value>>())
     });
     let found = found.await?;
+
     // PHP writes an empty object like this, and clients count on it.
     Ok(Json(if found.is_empty() { json!([]) } else { Value::Object(found) }))
 }

@@ -24,6 +24,7 @@ pub(super) struct DecayOptions {
 }
 
 impl DecayOptions {
+    /// Parses the decay parameters of a search. They adjust the default model, which is the only one.
     pub(super) fn of(params: &Fields) -> Result<Self, CriteriaError> {
         let models = given(params, "decayingModel").map(one_or_many).unwrap_or_default();
         if !models.iter().all(|model| number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
@@ -32,12 +33,17 @@ impl DecayOptions {
                 "1, the only model here; change it with `modelOverrides`",
             ));
         }
+
         let mut model = DecayModel::DEFAULT;
         let mut threshold = f64::from(RECOMMENDED_MIN_SCORE);
-        let overrides =
-            given(params, "modelOverrides").map(|it| it.as_object().ok_or_else(invalid_override)).transpose()?;
+        let no_overrides = Fields::new();
+        let overrides = match given(params, "modelOverrides") {
+            Some(overrides) => overrides.as_object().ok_or_else(invalid_override)?,
+            None => &no_overrides,
+        };
+
         let positive = |value: &Value| number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override);
-        for (name, value) in overrides.into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+        for (name, value) in overrides.iter().filter(|(_, value)| !value.is_null()) {
             match name.as_str() {
                 "lifetime" => model.lifetime_days = positive(value)?,
                 "decay_speed" => model.decay_speed = positive(value)?,
@@ -48,9 +54,12 @@ impl DecayOptions {
                 _ => return Err(invalid_override()),
             }
         }
+
+        // `score` takes precedence over a threshold in the overrides.
         if let Some(value) = given(params, "score") {
             threshold = score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
         }
+
         let excludes_decayed = is_true(params.get("excludeDecayed"));
         Ok(Self {
             is_shown: excludes_decayed || is_true(params.get("includeDecayScore")),

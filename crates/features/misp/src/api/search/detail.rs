@@ -76,6 +76,7 @@ impl ResultDetailOptions {
         json!({ "Object": object })
     }
 
+    /// Renders an attribute as a search result, with the requested context from its event and its object.
     pub(super) fn attribute(
         &self,
         event: &Fields,
@@ -91,23 +92,26 @@ impl ResultDetailOptions {
             "RelatedAttribute" => false,
             _ => true,
         });
+
         if self.with_galaxies {
             append(&mut attribute, "Galaxy", members(event, "Galaxy").cloned());
         }
         if let Some(object) = object {
             attribute.insert("Object".into(), pick(object, &["id", "distribution", "sharing_group_id"]).into());
         }
+
         self.add_event(&mut attribute, event);
         self.element(&mut attribute, lists);
         attribute.into()
     }
 
     fn add_event(&self, result: &mut Fields, event: &Fields) {
-        let mut around = pick(event, &EVENT_FIELDS);
+        let mut context = pick(event, &EVENT_FIELDS);
         if self.with_context {
-            around.extend(pick(event, &CONTEXT_FIELDS));
+            context.extend(pick(event, &CONTEXT_FIELDS));
         }
-        result.insert("Event".into(), around.into());
+        result.insert("Event".into(), context.into());
+
         if self.with_event_uuid {
             result.insert("event_uuid".into(), event.get("uuid").cloned().unwrap_or_default());
         }
@@ -130,6 +134,7 @@ impl ResultDetailOptions {
             let warnings = warnings(element, lists);
             append(element, "warnings", warnings.into_iter());
         }
+
         for (key, value) in element.iter_mut() {
             match (key.as_str(), value) {
                 (list, Value::Array(members)) if self.emptied.contains(&list) => members.clear(),

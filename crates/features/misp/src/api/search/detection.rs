@@ -82,6 +82,7 @@ impl<'a> DetectionResultFilter<'a> {
                 Some((uuid_of(attribute).to_owned(), Indicator::of_misp_attribute(object, attribute)?))
             })
             .unzip();
+
         if indicators.is_empty() {
             return Ok(HashMap::new());
         }

@@ -141,6 +141,8 @@ impl SearchOutputOptions {
         }
     }
 
+    /// Builds the headers that MISP sends with search results. `skipped` counts matches that the format cannot
+    /// express.
     pub(super) fn headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
             ReturnFormat::Json | ReturnFormat::Stix => ("application/json; charset=UTF-8", "json"),
@@ -153,7 +155,8 @@ impl SearchOutputOptions {
             RestSearchScope::Attributes => "attribute",
             RestSearchScope::Objects => "object",
         };
-        let headers = [
+
+        let mut headers = vec![
             (CONTENT_TYPE, content_type.to_owned()),
             (CONTENT_DISPOSITION, format!("attachment; filename=\"misp.{scope}.list.{extension}\"")),
             (RESULT_COUNT, count.to_string()),
@@ -161,7 +164,10 @@ impl SearchOutputOptions {
             (MODULE, self.format.name().to_owned()),
             (FORMAT, extension.to_owned()),
         ];
-        let headers = headers.into_iter().chain(is_emptied_by_pap.then(|| (WITHHELD, "PAP".to_owned())));
-        headers.filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
+        if is_emptied_by_pap {
+            headers.push((WITHHELD, "PAP".to_owned()));
+        }
+
+        headers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
     }
 }

@@ -20,51 +20,83 @@ pub(super) struct PortionMatches<'e> {
 /// An attribute with its enclosing object. For an object match, both fields are the object.
 type ElementMatch<'e> = (Option<&'e Fields>, &'e Fields);
 
+/// Finds the matching attributes or objects of an event, and pairs the sort key of each with its rendered text.
 pub(super) fn find<'e>(
     event: &'e ServedEvent,
     criteria: &'e SearchCriteria,
-    form: &'e SearchOutputOptions,
+    options: &'e SearchOutputOptions,
     lists: &'e WarningLists,
 ) -> PortionMatches<'e> {
-    let accepts = |object: Option<&Fields>, attribute: &Fields| match form.scope {
+    let matches = select_elements(event, criteria, options);
+    let fields = event.fields();
+    let keys: Vec<SortKey> =
+        matches.iter().map(|element| sort_key(fields, *element, criteria, options.scope)).collect();
+
+    let (texts, shared) = match options.format {
+        ReturnFormat::Stix if returns_objects(options) => {
+            let objects: Vec<Fields> = matches.iter().map(|(_, object)| narrowed(object, criteria)).collect();
+            stix(convert_objects(event, objects.iter()))
+        }
+        ReturnFormat::Stix => stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
+        ReturnFormat::Json if returns_objects(options) => each(matches, move |(_, object)| {
+            Some(options.detail.object(fields, narrowed(object, criteria), lists).to_string())
+        }),
+        ReturnFormat::Json => each(matches, move |(object, attribute)| {
+            Some(options.detail.attribute(fields, object, attribute, lists).to_string())
+        }),
+        ReturnFormat::Csv => {
+            each(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
+        }
+        ReturnFormat::Text => each(matches, |(_, attribute)| {
+            value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
+        }),
+        ReturnFormat::Suricata => each(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
+    };
+
+    PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
+}
+
+/// Whether the results are whole objects. Formats that cannot express objects list their attributes instead.
+fn returns_objects(options: &SearchOutputOptions) -> bool {
+    options.scope == RestSearchScope::Objects && matches!(options.format, ReturnFormat::Json | ReturnFormat::Stix)
+}
+
+/// Selects the matching attributes, or the objects that have one.
+fn select_elements<'e>(
+    event: &'e ServedEvent,
+    criteria: &SearchCriteria,
+    options: &SearchOutputOptions,
+) -> Vec<ElementMatch<'e>> {
+    let accepts = |object: Option<&Fields>, attribute: &Fields| match options.scope {
         RestSearchScope::Events => !criteria.metadata && criteria.keeps(attribute) && criteria.accept_type(attribute),
         RestSearchScope::Attributes | RestSearchScope::Objects => criteria.accept_attribute(event, object, attribute),
     };
-    let of_objects =
-        form.scope == RestSearchScope::Objects && matches!(form.format, ReturnFormat::Json | ReturnFormat::Stix);
-    let found: Vec<ElementMatch<'e>> = if of_objects {
-        let is_found = |object: &&Fields| {
-            members(object, "Attribute").filter_map(Value::as_object).any(|attribute| accepts(Some(object), attribute))
-        };
-        event.objects().filter(is_found).map(|object| (Some(object), object)).collect()
-    } else {
-        event.attributes().filter(|(object, attribute)| accepts(*object, attribute)).collect()
-    };
-    let fields = event.fields();
-    let key = |(object, element): &ElementMatch<'_>| {
-        let element = object.filter(|_| form.scope == RestSearchScope::Objects).unwrap_or(element);
-        criteria.order.as_ref().map(|order| order.key(fields, element)).unwrap_or_default()
-    };
-    let keys: Vec<SortKey> = found.iter().map(key).collect();
-    let (texts, shared) = match form.format {
-        ReturnFormat::Stix if of_objects => {
-            let objects: Vec<Fields> = found.iter().map(|(_, object)| narrowed(object, criteria)).collect();
-            stix(convert_objects(event, objects.iter()))
+    if !returns_objects(options) {
+        return event.attributes().filter(|(object, attribute)| accepts(*object, attribute)).collect();
+    }
+
+    let mut matches = Vec::new();
+    for object in event.objects() {
+        let mut attributes = members(object, "Attribute").filter_map(Value::as_object);
+        if attributes.any(|attribute| accepts(Some(object), attribute)) {
+            matches.push((Some(object), object));
         }
-        ReturnFormat::Stix => stix(convert_attributes(event, found.iter().map(|(_, attribute)| *attribute))),
-        ReturnFormat::Json if of_objects => each(found, move |(_, object)| {
-            Some(form.detail.object(fields, narrowed(object, criteria), lists).to_string())
-        }),
-        ReturnFormat::Json => each(found, move |(object, attribute)| {
-            Some(form.detail.attribute(fields, object, attribute, lists).to_string())
-        }),
-        ReturnFormat::Csv => each(found, move |(object, attribute)| Some(form.table.row(fields, object, attribute))),
-        ReturnFormat::Text => each(found, |(_, attribute)| {
-            value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
-        }),
-        ReturnFormat::Suricata => each(found, move |(_, attribute)| suricata_rules(fields, attribute)),
-    };
-    PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
+    }
+    matches
+}
+
+/// The sort key of a match. In a search for objects, an attribute sorts by its object.
+fn sort_key(
+    event: &Fields,
+    (object, element): ElementMatch<'_>,
+    criteria: &SearchCriteria,
+    scope: RestSearchScope,
+) -> SortKey {
+    let Some(order) = &criteria.order else { return SortKey::default() };
+    match object {
+        Some(object) if scope == RestSearchScope::Objects => order.key(event, object),
+        _ => order.key(event, element),
+    }
 }
 
 /// The lines of a block list.

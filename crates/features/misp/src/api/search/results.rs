@@ -80,6 +80,7 @@ impl RestSearchPage {
             self.skipped += usize::from(text.is_none());
             text.is_none_or(|text| self.add_one(key, text))
         });
+
         if taken(self) > before {
             found.shared.into_iter().for_each(|object| self.shared.add(object));
         }
@@ -90,10 +91,12 @@ impl RestSearchPage {
         if self.format == ReturnFormat::Text && !self.lines.insert(self.lines.hasher().hash_one(&text)) {
             return true;
         }
+
         let Some(sorted) = &mut self.sorted else { return self.append(&text) };
         sorted.bytes += text.len() + SORTED_OVERHEAD_BYTES;
         sorted.arrived += 1;
         sorted.results.insert((key, sorted.arrived), text);
+
         if sorted.results.len() > self.page.skipped().saturating_add(self.page.taken()) {
             sorted.bytes -= sorted.results.pop_last().map_or(0, |(_, text)| text.len() + SORTED_OVERHEAD_BYTES);
         }

@@ -37,6 +37,8 @@ pub(super) fn parameters(params: MispParams, positions: &str) -> Result<Fields> 
             fields.insert(name.to_owned(), value.into());
         }
     }
+
+    // Older versions of MISP have other names for some parameters.
     for (alias, name) in
         [("eventId", "eventid"), ("id", "eventid"), ("withAttachment", "withAttachments"), ("continue", "headerless")]
     {
@@ -44,12 +46,17 @@ pub(super) fn parameters(params: MispParams, positions: &str) -> Result<Fields> 
             fields.insert(name.to_owned(), value);
         }
     }
+
+    // Each of these flags lifts filters, by making them accept both 0 and 1.
     let widening: [(&str, &[&str]); 3] =
         [("ignore", &["to_ids", "published"]), ("allowNonIDS", &["to_ids"]), ("allowNotPublished", &["published"])];
     for (flag, filters) in widening {
         if is_true(fields.remove(flag).as_ref()) {
-            fields.extend(filters.iter().map(|filter| ((*filter).to_owned(), json!([0, 1]))));
+            for filter in filters {
+                fields.insert((*filter).to_owned(), json!([0, 1]));
+            }
         }
     }
+
     Ok(fields)
 }
