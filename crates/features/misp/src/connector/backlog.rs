@@ -24,20 +24,34 @@ pub(super) struct PushCandidates {
 impl PushCandidates {
     /// Collects changed and unfinished events. Without `has_offers`, only previously pushed events are considered.
     pub(super) async fn take(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
+        // A backlog that covers only pushed events is of no use to a round that also offers new ones.
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
-        let pushed = (!has_offers)
-            .then(|| state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect());
+        let pushed = if has_offers {
+            None
+        } else {
+            Some(state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect())
+        };
+
         let read = connector.read(move |reader| {
             let (checkpoint, changed) = reader.changed_since(backlog.as_ref().map(|backlog| &backlog.checkpoint))?;
-            let events = changed.zip(backlog).map(|(changed, backlog)| &changed | &backlog.unfinished).or(pushed);
+            // The events to examine, or `None` for all.
+            let events = match (changed, backlog) {
+                (Some(changed), Some(backlog)) => Some(&changed | &backlog.unfinished),
+                _ => pushed,
+            };
             Ok((checkpoint, reader.fingerprints(events.as_ref())?, events))
         });
         let (checkpoint, shown, events) = read.await?;
-        let is_hidden = |event: &ObjectUuid| {
-            events.as_ref().is_none_or(|events| events.contains(event)) && !shown.contains_key(event)
-        };
-        let hidden = state.entries().filter(|(event, entry)| entry.is_retractable() && is_hidden(event));
-        Ok(Self { hidden: hidden.map(|(event, _)| *event).collect(), shown, checkpoint, has_offers })
+
+        // A pushed event that was examined and has no fingerprint is hidden now.
+        let mut hidden = Vec::new();
+        for (event, entry) in state.entries() {
+            let was_examined = events.as_ref().is_none_or(|events| events.contains(event));
+            if entry.is_retractable() && was_examined && !shown.contains_key(event) {
+                hidden.push(*event);
+            }
+        }
+        Ok(Self { hidden, shown, checkpoint, has_offers })
     }
 
     /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.

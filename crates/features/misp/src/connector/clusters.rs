@@ -23,6 +23,8 @@ pub(super) async fn attach(
     creator: &Organisation,
 ) -> Result<Vec<u8>> {
     let mut fetched = FetchedClusters::new();
+
+    // A fetched cluster may relate to further ones, so repeat until none is missing.
     loop {
         let attempt = move || {
             let (document, missing) = attach_fetched(document, &fetched);
@@ -34,6 +36,7 @@ pub(super) async fn attach(
         if missing.is_empty() {
             return Ok(document);
         }
+
         for uuid in missing {
             let cluster = server.cluster(&uuid).await?;
             let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
@@ -55,6 +58,7 @@ fn attach_fetched(document: Vec<u8>, fetched: &FetchedClusters) -> (Vec<u8>, Vec
         }
         fetched.get(&uuid)?.clone().filter(|cluster| in_tag.is_none() || cluster.tag == name)
     };
+
     let is_valid = revision.attach_clusters(&document, None, &find).is_ok();
     let missing: Vec<_> = missing.into_inner().into_iter().take(CLUSTERS_MAX.saturating_sub(fetched.len())).collect();
     match is_valid && missing.is_empty() && !revision.is_empty() {

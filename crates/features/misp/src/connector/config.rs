@@ -22,19 +22,19 @@ outbound_section! {
         /// File with the API key of a sync user on the server.
         pub key_file: PathBuf,
         /// Publish the events of the server's local organisations.
-        #[serde(default = "on")]
+        #[serde(default = "default_true")]
         pub pull: bool,
         /// Push what this hub's own organisation may see.
-        #[serde(default = "on")]
+        #[serde(default = "default_true")]
         pub push: bool,
         /// Withdraw events that are deleted or unpublished on the server.
-        #[serde(default = "on")]
+        #[serde(default = "default_true")]
         pub withdraw: bool,
         /// Seconds between runs; 0 to run only on command.
-        #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+        #[serde(default = "default_server_interval", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
         /// UUIDs of further organisations whose events this hub publishes: those that synchronise with the server and with no other hub.
-        #[serde(default, deserialize_with = "uuids")]
+        #[serde(default, deserialize_with = "deserialize_uuids")]
         pub organisations: Vec<ObjectUuid>,
         /// Other formats to convert to events and push to the server.
         #[serde(default)]
@@ -57,7 +57,7 @@ outbound_section! {
         /// File with the value of the `Authorization` header.
         pub key_file: Option<PathBuf>,
         /// Seconds between runs.
-        #[serde(default = "feed_every", deserialize_with = "cresset_hub::duration::deserialize")]
+        #[serde(default = "default_feed_interval", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
     }
     paths: key_file
@@ -123,7 +123,7 @@ impl From<&FeedConfig> for ConnectorConfig {
     }
 }
 
-fn uuids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ObjectUuid>, D::Error> {
+fn deserialize_uuids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ObjectUuid>, D::Error> {
     let read = |text: &String| {
         let uuid = ObjectUuid::parse_hyphenated(text);
         uuid.map_err(|_| serde::de::Error::custom(format!("`{text}` is not the UUID of an organisation")))
@@ -131,15 +131,15 @@ fn uuids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ObjectUuid>, 
     Vec::<String>::deserialize(deserializer)?.iter().map(read).collect()
 }
 
-const fn on() -> bool {
+const fn default_true() -> bool {
     true
 }
 
-const fn every() -> u64 {
+const fn default_server_interval() -> u64 {
     300
 }
 
 /// A feed changes a few times a day.
-const fn feed_every() -> u64 {
+const fn default_feed_interval() -> u64 {
     3_600
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_interop::misp::server::{ElementKind, Fields, lower_distribution};
+use cresset_interop::misp::server::{Annotation, ElementKind, Fields, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -31,63 +31,82 @@ fn digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
 /// Pushes the custom clusters, analyst data and proposals of events that both this hub and the server have.
 pub(super) async fn push(
     connector: &MispConnector,
-    (server, version): (&MispServerClient, &MispServerCapabilities),
+    server: &MispServerClient,
+    capabilities: &MispServerCapabilities,
     state: &mut SyncState,
-    shown: &BTreeMap<ObjectUuid, EventFingerprint>,
+    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
-    let mut done = Vec::new();
+    let mut unsaved_progress = Vec::new();
     let mut failures = FailureCounter::default();
-    for (&event, fingerprint) in shown {
+
+    for (&event, fingerprint) in visible {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
-        let marks = SyncProgress { context: digest(entry, fingerprint), ..entry.marks() };
+        let progress = SyncProgress { context: digest(entry, fingerprint), ..entry.marks() };
+
+        // An event that came from the server needs only what others have added to it.
         let with_own = !entry.outcome.is_from_server();
         let context = connector.read(move |reader| Ok(reader.context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
-        match push_event_context(server, version, &event, context).await {
+
+        match push_event_context(server, capabilities, &event, context).await {
             Ok(()) => {
-                done.push((event, marks));
+                unsaved_progress.push((event, progress));
                 failures.record_success();
             }
             Err(error) => failures.record_failure(error)?,
         }
-        if !is_empty || done.len() >= MARKED_MAX {
-            state.mark_events(std::mem::take(&mut done))?;
+
+        // Save progress after each real push. Events without context are saved in batches.
+        if !is_empty || unsaved_progress.len() >= MARKED_MAX {
+            state.mark_events(std::mem::take(&mut unsaved_progress))?;
         }
     }
-    Ok(state.mark_events(done)?)
+
+    Ok(state.mark_events(unsaved_progress)?)
 }
 
+/// Pushes one event's clusters, analyst data and proposals, as far as the API key is permitted to.
 async fn push_event_context(
     server: &MispServerClient,
-    version: &MispServerCapabilities,
+    capabilities: &MispServerCapabilities,
     event: &ObjectUuid,
     EventContext { clusters, annotations }: EventContext,
 ) -> Result<()> {
     // Push in reverse order: related clusters are listed last, and MISP links a relation only if it already has the target.
-    let clusters = if version.takes_clusters { clusters } else { Vec::new() };
-    for cluster in clusters.into_iter().rev() {
-        let mut fields = cluster.to_fields();
-        lower_distribution(&mut fields);
-        offer(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
-    }
-    let (proposals, analyst_data): (Vec<_>, Vec<_>) =
-        annotations.into_iter().partition(|one| one.own.kind == ElementKind::Proposal);
-    if version.takes_analyst_data && !analyst_data.is_empty() {
-        let mut offered = BTreeMap::<&str, Fields>::new();
-        for one in &analyst_data {
-            offered.entry(one.own.kind.key()).or_default().insert(one.own.uuid.hyphenated(), one.modified().into());
-        }
-        let wanted = server.wanted_analyst_data(&json!(offered)).await?;
-        for one in analyst_data.into_iter().filter(|one| wanted.contains(&one.own.uuid)) {
-            let kind = one.own.kind;
-            let mut fields = one.into_portable();
+    if capabilities.can_push_clusters {
+        for cluster in clusters.into_iter().rev() {
+            let mut fields = cluster.to_fields();
             lower_distribution(&mut fields);
-            offer(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
+            offer(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
         }
     }
+
+    let (proposals, analyst_data): (Vec<_>, Vec<_>) =
+        annotations.into_iter().partition(|annotation| annotation.own.kind == ElementKind::Proposal);
+    if capabilities.can_push_analyst_data && !analyst_data.is_empty() {
+        push_analyst_data(server, event, analyst_data).await?;
+    }
+
     let proposals = proposals::missing(server, event, proposals).await?;
     if !proposals.is_empty() {
         offer(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
+    }
+    Ok(())
+}
+
+/// Offers notes, opinions and relationships to the server, and pushes those that it asks for.
+async fn push_analyst_data(server: &MispServerClient, event: &ObjectUuid, items: Vec<Annotation>) -> Result<()> {
+    let mut offered = BTreeMap::<&str, Fields>::new();
+    for item in &items {
+        offered.entry(item.own.kind.key()).or_default().insert(item.own.uuid.hyphenated(), item.modified().into());
+    }
+    let wanted = server.wanted_analyst_data(&json!(offered)).await?;
+
+    for item in items.into_iter().filter(|item| wanted.contains(&item.own.uuid)) {
+        let kind = item.own.kind;
+        let mut fields = item.into_portable();
+        lower_distribution(&mut fields);
+        offer(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::error::Result;
 use super::rounds::{self, ScheduledSync};
+use super::server::{MispServerCapabilities, MispServerClient};
 use super::source::PullSource;
 use super::{
     ConnectionTest, ConnectorConfig, ConnectorError, ConnectorInfo, ConnectorStatus, MispConnector, SyncDirection,
@@ -100,20 +101,24 @@ impl MispConnector {
             Ok(state) => {
                 let outcome = match direction {
                     SyncDirection::Pull => pull::run(self, state).await,
-                    SyncDirection::Push => push::run(self, state, true, retries).await,
-                    SyncDirection::Update => push::run(self, state, false, retries).await,
+                    SyncDirection::Push | SyncDirection::Update => push::run(self, state, direction, retries).await,
                 };
                 self.report_backlog(state);
                 (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
             }
             Err(fault) => (Vec::new(), 0, Some(fault.into())),
         };
+
+        // Count all outcomes before the list of events is cut short.
         let mut outcomes = BTreeMap::<String, usize>::new();
-        processed.iter().for_each(|event| *outcomes.entry(event.outcome.clone()).or_default() += 1);
+        for event in &processed {
+            *outcomes.entry(event.outcome.clone()).or_default() += 1;
+        }
         processed.truncate(EVENTS_SHOWN_MAX);
+
         let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
         let (error, hint) = split_hint(error.as_ref());
-        let run = SyncReport {
+        let report = SyncReport {
             direction: if direction == SyncDirection::Pull { "pull" } else { "push" }.to_owned(),
             finished: self.hub.now().0,
             outcomes,
@@ -123,8 +128,9 @@ impl MispConnector {
             hint,
             retry_after,
         };
-        *self.last.lock() = Some(run.clone());
-        run
+
+        *self.last.lock() = Some(report.clone());
+        report
     }
 
     /// The outcomes of all events, and the last run.
@@ -145,6 +151,7 @@ impl MispConnector {
         ConnectionTest { server: self.info(), version, warnings, error, hint }
     }
 
+    /// Contacts the server or feed. Returns a description of it, and warnings about its setup.
     async fn probe(&self) -> Result<(String, Vec<String>)> {
         let server = match PullSource::connect(&self.config)? {
             PullSource::Server(server) => server,
@@ -153,26 +160,14 @@ impl MispConnector {
                 return Ok((format!("a feed of {events} events"), Vec::new()));
             }
         };
-        let version = server.version().await?;
+
+        let capabilities = server.version().await?;
         let mut warnings = Vec::new();
-        if self.config.push && !version.takes_others {
-            let problem = ConnectorError::NoSync.problem();
-            warnings.push(format!("{}: {}", problem.message, problem.hint.unwrap_or_default()));
-        }
         if self.config.push {
-            match server.missing_permissions().await {
-                Ok(missing) if missing.is_empty() => {}
-                Ok(missing) => warnings.push(format!(
-                    "the role of this key lacks {}: the server drops labels or events; use the role `Sync user`",
-                    missing.join(", ")
-                )),
-                Err(error) => warnings.push(format!("the role of this key cannot be checked: {error}")),
-            }
+            warnings.extend(check_push_permissions(&server, &capabilities).await);
         }
-        if self.config.push && !(version.takes_clusters && version.takes_analyst_data) {
-            let warning = "the role of this key lacks perm_galaxy_editor or perm_analyst_data: custom clusters or notes are not pushed";
-            warnings.push(warning.to_owned());
-        }
+
+        // A pull publishes only the events of local or configured organisations.
         match server.local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
                 warnings.push("the server has no local organisation, so none of its events is published".to_owned());
@@ -182,8 +177,9 @@ impl MispConnector {
                 warnings.push(format!("{error}; name the organisations whose events are yours in `organisations`"))
             }
         }
+
         warnings.extend(onward::warnings(&server).await);
-        Ok((format!("MISP {}", version.version), warnings))
+        Ok((format!("MISP {}", capabilities.version), warnings))
     }
 
     /// Reads as the server's account, on a blocking thread.
@@ -213,6 +209,30 @@ impl MispConnector {
             None => Ok(guard.insert(SyncState::open(self.stored.clone(), &self.config.id)?)),
         }
     }
+}
+
+/// Returns warnings about the permissions that pushing needs and that the API key lacks.
+async fn check_push_permissions(server: &MispServerClient, capabilities: &MispServerCapabilities) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !capabilities.can_sync {
+        let problem = ConnectorError::NoSync.problem();
+        warnings.push(format!("{}: {}", problem.message, problem.hint.unwrap_or_default()));
+    }
+
+    match server.missing_permissions().await {
+        Ok(missing) if missing.is_empty() => {}
+        Ok(missing) => warnings.push(format!(
+            "the role of this key lacks {}: the server drops labels or events; use the role `Sync user`",
+            missing.join(", ")
+        )),
+        Err(error) => warnings.push(format!("the role of this key cannot be checked: {error}")),
+    }
+
+    if !(capabilities.can_push_clusters && capabilities.can_push_analyst_data) {
+        let warning = "the role of this key lacks perm_galaxy_editor or perm_analyst_data: custom clusters or notes are not pushed";
+        warnings.push(warning.to_owned());
+    }
+    warnings
 }
 
 pub(super) fn split_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {

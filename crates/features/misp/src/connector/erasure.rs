@@ -35,7 +35,9 @@ impl MispConnector {
         let mut chosen = Vec::new();
         for (event, _) in state.entries().filter(|(_, entry)| needle.is_in(&entry.detail)) {
             let item = SubjectDataItem::new("status of connector", &self.config.name, Some(event));
-            chosen.extend(visit(item)?.then_some(*event));
+            if visit(item)? {
+                chosen.push(*event);
+            }
         }
         self.clear_details(&chosen)
     }
@@ -55,16 +57,19 @@ impl MispConnector {
         if events.is_empty() {
             return Ok(());
         }
+
         let mut guard = self.state.try_lock().map_err(|_| {
             ServiceError::not_yet(format!("`{}` is synchronising", self.config.name)).hint("try again in a moment")
         })?;
         self.open_state(&mut guard)?.clear_details(events)?;
+
         let uuids: Vec<String> = events.iter().map(ObjectUuid::hyphenated).collect();
         for event in self.last.lock().iter_mut().flat_map(|run| &mut run.events) {
             if uuids.contains(&event.uuid) {
                 event.detail.clear();
             }
         }
+
         drop(guard);
         Ok(self.storage.purge()?)
     }

@@ -38,20 +38,9 @@ pub(super) fn record(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Resu
 pub(super) async fn check(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
-    let mut gone = Vec::new();
-    let mut failures = FailureCounter::default();
-    for (event, entry) in state.with(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
-        match fate(server, &event, &entry).await {
-            Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
-            Ok(SyncOutcome::Unlisted) => drop(state.record(vec![(event, SyncEntry { is_edited: true, ..entry })])?),
-            Ok(outcome) => gone.push((event, SyncEntry { outcome, ..entry })),
-            Err(error) => {
-                failures.record_failure(error)?;
-                continue;
-            }
-        }
-        failures.record_success();
-    }
+    let gone = find_removed_events(server, state).await?;
+
+    // A mass loss is more likely a fault than an intent, so it is left to an operator.
     let listed = state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_out()).count();
     let is_mass_loss = is_mass_loss(gone.len(), listed, waiting);
     if is_mass_loss {
@@ -59,20 +48,45 @@ pub(super) async fn check(connector: &MispConnector, source: &PullSource, state:
         let events = gone.len();
         tracing::warn!(server, events, "many events have vanished from a MISP server at once: none is withdrawn");
     }
+
     for (event, entry) in gone {
         let entry = if connector.config.withdraw && !is_mass_loss {
             withdraw(connector, event, entry).await?
         } else {
             let name = &connector.config.name;
             let uuid = event.hyphenated();
-            let why = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
+            let caution = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
             let detail =
-                format!("{why}other hubs still have the event: `cresset misp withdraw {name} {uuid}` empties it");
+                format!("{caution}other hubs still have the event: `cresset misp withdraw {name} {uuid}` empties it");
             SyncEntry { detail, ..entry }
         };
         state.record(vec![(event, entry)])?;
     }
     Ok(())
+}
+
+/// Asks the server about unlisted events. Returns those that were deleted or unpublished, and records the others
+/// as being edited.
+async fn find_removed_events(server: &MispServerClient, state: &mut SyncState) -> Result<Vec<(ObjectUuid, SyncEntry)>> {
+    let mut removed = Vec::new();
+    let mut failures = FailureCounter::default();
+
+    for (event, entry) in state.with(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
+        match fate(server, &event, &entry).await {
+            Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
+            Ok(SyncOutcome::Unlisted) => {
+                state.record(vec![(event, SyncEntry { is_edited: true, ..entry })])?;
+            }
+            Ok(outcome) => removed.push((event, SyncEntry { outcome, ..entry })),
+            Err(error) => {
+                failures.record_failure(error)?;
+                continue;
+            }
+        }
+        failures.record_success();
+    }
+
+    Ok(removed)
 }
 
 async fn fate(server: &MispServerClient, event: &ObjectUuid, entry: &SyncEntry) -> Result<SyncOutcome> {
@@ -108,19 +122,24 @@ fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
 async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
     let detail = format!("{} on the server", entry.outcome.name());
-    let order = connector.order(event, &detail);
+    let request = connector.order(event, &detail);
     let publisher = connector.publisher.clone();
     let withdrawals = connector.events.withdrawals.clone();
+
     let work = move || {
-        for (number, _) in publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|one| one.0 == event)) {
+        for (number, _) in
+            publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|object| object.0 == event))
+        {
             publisher.cancel_hold(*number)?;
         }
+
         // Leave an operator's withdrawal as it is: it must not be undone when the server publishes the event again.
         match publisher.known_versions(&event)?.last() {
-            Some(newest) if newest.is_live_local() => withdrawals.withdraw(&order).map(|_| true),
+            Some(newest) if newest.is_live_local() => withdrawals.withdraw(&request).map(|_| true),
             _ => Ok(false),
         }
     };
+
     let may_return = cresset_tasks::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
     let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
     Ok(SyncEntry { outcome: SyncOutcome::Withdrawn, detail, may_return, ..entry })
@@ -152,15 +171,16 @@ impl MispConnector {
     pub async fn withdraw(&self, event: &str) -> Result<PublishResponse, ServiceError> {
         let invalid = |_| ServiceError::usage(format!("invalid event UUID `{event}`"));
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
+
+        // Only an event that was published for this server, and that the server no longer shares, qualifies.
         let mut guard = self.state.lock().await;
         let state = self.open_state(&mut guard)?;
         let ended = [SyncOutcome::Deleted, SyncOutcome::Unpublished, SyncOutcome::Refused];
-        let is_over = |entry: &&SyncEntry| entry.is_theirs && ended.contains(&entry.outcome);
-        let entry = state.get(&uuid).filter(is_over).cloned().ok_or_else(|| {
-            let name = &self.config.name;
-            ServiceError::not_found_text(format!("event {event} was not published for `{name}`, or is still shared by that server"))
-                .hint("`cresset misp status` lists the events that can be withdrawn; change any other event where it was published")
-        })?;
+        let entry = match state.get(&uuid) {
+            Some(entry) if entry.is_theirs && ended.contains(&entry.outcome) => entry.clone(),
+            _ => return Err(not_withdrawable_error(event, &self.config.name)),
+        };
+
         let contributions = &self.events.contributions;
         let now = self.hub.now();
         let _lock =
@@ -169,21 +189,31 @@ impl MispConnector {
         let published = contributions.published(&uuid)?.ok_or_else(incomplete)?;
         let version = published.version;
         let document = published.native.ok_or_else(incomplete)?;
+
+        let emptied = forget_all(&document, now).map_err(ServiceError::integrity)?;
+        let last_version = Contribution::read(emptied, Creator::IfUnnamed(&host(&self.hub)), uuid, now)
+            .map_err(ServiceError::integrity)?;
+
         // Skip the hold window (the publishing delay), because the withdrawal below would cancel a delayed publish.
-        let at_once = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
-        let last = forget_all(&document, now).map_err(ServiceError::integrity)?;
-        let last = Contribution::read(last, Creator::IfUnnamed(&host(&self.hub)), uuid, now);
-        let last = last.map_err(ServiceError::integrity)?;
-        let report = self.publisher.publish(None, last.document, at_once).await?;
+        let without_hold = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
+        let report = self.publisher.publish(None, last_version.document, without_hold).await?;
+
         if report.objects.iter().all(|object| object.refused.is_none()) {
-            let order = self.order(uuid, "deleted or restricted on the server");
-            cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
+            let request = self.order(uuid, "deleted or restricted on the server");
+            cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&request, version))?;
             state.record(vec![(uuid, SyncEntry { may_return: true, ..entry.withdrawn() })])?;
             // Keep it out of the next run's report.
             state.take_changed();
         }
         Ok(report)
     }
+}
+
+fn not_withdrawable_error(event: &str, name: &str) -> ServiceError {
+    let message = format!("event {event} was not published for `{name}`, or is still shared by that server");
+    ServiceError::not_found_text(message).hint(
+        "`cresset misp status` lists the events that can be withdrawn; change any other event where it was published",
+    )
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Syncs proposals on events that both sides have. They need their own listing, as they do not advance the event's timestamp.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Annotation, Fields, is_true};
@@ -24,32 +24,18 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     let PullSource::Server(server) = source else { return Ok(()) };
     let now = connector.hub.now().0;
     let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
-    let mut listed = Vec::new();
-    let mut is_cut_short = true;
-    for page in 1..=PAGES_MAX {
-        let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
-        let before = listed.len();
-        listed.extend(server.proposals(&filter).await?);
-        if listed.len() - before < PROPOSALS_PAGE {
-            is_cut_short = false;
-            break;
-        }
-    }
+    let ProposalListing { proposals: listed, is_cut_short } = fetch_proposals_since(server, since).await?;
     let Some(newest) = listed.iter().filter_map(timestamp).max() else { return Ok(()) };
+
     let mut creators = source.local_creators(&connector.config).await?.unwrap_or_default();
     // The server attributes proposals pushed by this hub to the sync user's organisation, so do not pull those back.
     creators.remove(&server.own_organisation().await?.1);
-    let mut by_event = BTreeMap::<ObjectUuid, Vec<Fields>>::new();
-    for proposal in listed {
-        let creator = uuid_in(proposal.get("Org").and_then(|it| it.get("uuid")));
-        let is_local = creator.is_some_and(|it| creators.contains(&it));
-        if let Some(event) = uuid_in(proposal.get("event_uuid")).filter(|_| is_local) {
-            by_event.entry(connector.events.stored_uuid(&event)?).or_default().push(proposal);
-        }
-    }
-    // A list that was cut short may end in the middle of a second.
-    let next = if is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
-    let mut next = next.min(now.saturating_sub(CLOCK_SKEW_S));
+    let by_event = group_by_event(connector, listed, &creators)?;
+
+    // Where the next run resumes. A list that was cut short may end in the middle of a second.
+    let listed_until = if is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
+    let mut cursor = listed_until.min(now.saturating_sub(CLOCK_SKEW_S));
+
     for (event, proposals) in by_event {
         match state.get(&event).map(|entry| entry.outcome) {
             Some(outcome) if outcome.is_on_both_sides() => {
@@ -58,13 +44,52 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
             }
             // Keep the cursor before these proposals until their event has been published.
             Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
-                let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(next);
-                next = next.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
+                let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(cursor);
+                cursor = cursor.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
             }
             _ => {}
         }
     }
-    Ok(state.set_mark(PullCursor { proposals_since: Some(next.max(since)), ..state.mark().clone() })?)
+
+    Ok(state.set_mark(PullCursor { proposals_since: Some(cursor.max(since)), ..state.mark().clone() })?)
+}
+
+struct ProposalListing {
+    proposals: Vec<Fields>,
+    /// Whether the page limit was reached, so that the server may have more.
+    is_cut_short: bool,
+}
+
+/// Lists the server's proposals from a time on, ordered by time.
+async fn fetch_proposals_since(server: &MispServerClient, since: u64) -> Result<ProposalListing> {
+    let mut proposals = Vec::new();
+    for page in 1..=PAGES_MAX {
+        let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
+        let batch = server.proposals(&filter).await?;
+        let is_last_page = batch.len() < PROPOSALS_PAGE;
+        proposals.extend(batch);
+        if is_last_page {
+            return Ok(ProposalListing { proposals, is_cut_short: false });
+        }
+    }
+    Ok(ProposalListing { proposals, is_cut_short: true })
+}
+
+/// Groups the proposals of `creators` by their event's UUID at this hub, and drops all others.
+fn group_by_event(
+    connector: &MispConnector,
+    proposals: Vec<Fields>,
+    creators: &BTreeSet<ObjectUuid>,
+) -> Result<BTreeMap<ObjectUuid, Vec<Fields>>> {
+    let mut by_event = BTreeMap::<ObjectUuid, Vec<Fields>>::new();
+    for proposal in proposals {
+        let creator = uuid_in(proposal.get("Org").and_then(|organisation| organisation.get("uuid")));
+        let is_local = creator.is_some_and(|creator| creators.contains(&creator));
+        if is_local && let Some(event) = uuid_in(proposal.get("event_uuid")) {
+            by_event.entry(connector.events.stored_uuid(&event)?).or_default().push(proposal);
+        }
+    }
+    Ok(by_event)
 }
 
 /// The proposals that the server lacks, or still has open although they are closed, in the format of `events/pushProposals`.
@@ -76,16 +101,26 @@ pub(super) async fn missing(
     if proposals.is_empty() {
         return Ok(Vec::new());
     }
+
     // Servers store some values in lower case.
-    let identity = |one: &Fields| ["uuid", "type", "value"].map(|key| text(one, key).to_lowercase());
-    let is_closed = |one: &Fields| is_true(one.get("deleted"));
-    let listed = server.proposals(&super::server::name(event)).await?;
-    let closed_there: HashMap<_, _> = listed.iter().map(|one| (identity(one), is_closed(one))).collect();
-    let is_news = |one: &Fields| match closed_there.get(&identity(one)) {
-        Some(is_closed_there) => is_closed(one) && !is_closed_there,
-        None => !is_closed(one),
-    };
-    let mut missing: Vec<Fields> = proposals.into_iter().map(Annotation::into_portable).filter(is_news).collect();
+    let identity = |proposal: &Fields| ["uuid", "type", "value"].map(|key| text(proposal, key).to_lowercase());
+    let mut closed_on_server = HashMap::new();
+    for remote in server.proposals(&super::server::name(event)).await? {
+        closed_on_server.insert(identity(&remote), is_true(remote.get("deleted")));
+    }
+
+    let mut missing = Vec::new();
+    for proposal in proposals.into_iter().map(Annotation::into_portable) {
+        let is_closed = is_true(proposal.get("deleted"));
+        let needs_push = match closed_on_server.get(&identity(&proposal)) {
+            Some(is_closed_on_server) => is_closed && !is_closed_on_server,
+            None => !is_closed,
+        };
+        if needs_push {
+            missing.push(proposal);
+        }
+    }
+
     if !missing.is_empty() {
         // MISP stores these ids unchanged and cannot resolve an organisation by name.
         let (organisation, _) = server.own_organisation().await?;

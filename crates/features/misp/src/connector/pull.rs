@@ -4,6 +4,7 @@
 //! unchanged index costs one request.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::catalog::ownership::{Owner, source_organisation};
@@ -47,6 +48,7 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
     let source = PullSource::connect(&connector.config)?;
     list(connector, &source, state).await?;
     state.is_listed = true;
+
     let mut stages = StageErrors::default();
     stages.record(process_waiting(connector, &source, state).await)?;
     stages.record(missing::check(connector, &source, state).await)?;
@@ -55,14 +57,17 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
     stages.finish()
 }
 
+/// Fetches and publishes each event that is waiting, and records its outcome. Stops after repeated failures.
 async fn process_waiting(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let mut due = state.with(&[SyncOutcome::Waiting]);
     if connector.config.kind == MispSourceKind::Feed {
+        // A web server may serve a feed's manifest before an event's file is complete, so try those again.
         let incomplete = state.with(&[SyncOutcome::Gone, SyncOutcome::Unreadable]).into_iter();
         due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
         // Events that always fail end the stage, so they must come last.
         due.sort_by_key(|(_, entry)| entry.failures);
     }
+
     let mut failures = FailureCounter::default();
     for (event, waiting) in due {
         match process(connector, source, state, &event, &waiting).await {
@@ -73,15 +78,16 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
                 let is_theirs = waiting.is_theirs
                     || is_recovered
                     || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
+
                 let attempts = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
                 let entry = SyncEntry::new(waiting.version, outcome, detail);
                 state.record(vec![(event, SyncEntry { is_theirs, failures: attempts, ..entry })])?;
                 failures.record_success();
             }
             Err(error) => {
-                // Reread the entry: `process` may have recorded the server as the event's owner.
-                let noted = state.get(&event).cloned().unwrap_or(waiting);
-                state.record(vec![(event, noted.failed(SyncOutcome::Waiting, reason(&error)))])?;
+                // Reread the entry: the attempt may have recorded the server as the event's owner.
+                let current = state.get(&event).cloned().unwrap_or(waiting);
+                state.record(vec![(event, current.failed(SyncOutcome::Waiting, reason(&error)))])?;
                 failures.record_failure(error)?;
             }
         }
@@ -100,29 +106,47 @@ async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncSt
     }
     retry_expired_holds(connector, state)?;
     record_ended_holds(connector, state)?;
-    let known = state.mark().etag.clone().filter(|_| is_same_basis);
-    if let Some(mut index) = source.index(known.as_deref()).await? {
-        // The server lists pushed events under mapped UUIDs: those are not new.
-        let pushed = state.entries().filter(|(event, entry)| entry.outcome.was_offered() && !is_misp_uuid(event));
-        let stored: BTreeMap<ObjectUuid, ObjectUuid> =
-            pushed.map(|(event, _)| (portable_uuid(event), *event)).collect();
-        index.events.iter_mut().for_each(|event| event.uuid = stored.get(&event.uuid).copied().unwrap_or(event.uuid));
-        let local_creators = source.local_creators(&connector.config).await?;
-        let is_local = |event: &&RemoteIndexEntry| {
-            local_creators.as_ref().is_none_or(|local| event.creator.is_some_and(|creator| local.contains(&creator)))
+
+    // Under changed rules the index must be read again, even if it is the same.
+    let known_etag = if is_same_basis { state.mark().etag.clone() } else { None };
+    let Some(mut index) = source.index(known_etag.as_deref()).await? else { return Ok(()) };
+    restore_pushed_uuids(&mut index.events, state);
+
+    let local_creators = source.local_creators(&connector.config).await?;
+    let mut new_entries = Vec::new();
+    for event in &index.events {
+        let is_local = match &local_creators {
+            Some(local) => event.creator.is_some_and(|creator| local.contains(&creator)),
+            None => true,
         };
-        let new = index.events.iter().filter(is_local).filter(|event| is_new(event, state));
-        let new = new.map(|event| (event.uuid, waiting(event.saved, state.get(&event.uuid)))).collect();
-        state.left_out = state.record(new)?;
-        if connector.config.kind == MispSourceKind::Server {
-            missing::record(state, &index.events)?;
-            sightings::record_listed(state, &index.events)?;
+        if is_local && is_new(event, state) {
+            new_entries.push((event.uuid, waiting(event.saved, state.get(&event.uuid))));
         }
-        // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
-        let etag = index.etag.filter(|_| state.left_out == 0);
-        state.set_mark(PullCursor { etag, basis, ..state.mark().clone() })?;
     }
+    state.left_out = state.record(new_entries)?;
+
+    if connector.config.kind == MispSourceKind::Server {
+        missing::record(state, &index.events)?;
+        sightings::record_listed(state, &index.events)?;
+    }
+
+    // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
+    let etag = if state.left_out == 0 { index.etag } else { None };
+    state.set_mark(PullCursor { etag, basis, ..state.mark().clone() })?;
     Ok(())
+}
+
+/// Gives events that were pushed under a mapped UUID their own UUID back, so that they do not count as new.
+fn restore_pushed_uuids(listed: &mut [RemoteIndexEntry], state: &SyncState) {
+    let pushed = state.entries().filter(|(event, entry)| entry.outcome.was_offered() && !is_misp_uuid(event));
+    let stored_uuids: BTreeMap<ObjectUuid, ObjectUuid> =
+        pushed.map(|(event, _)| (portable_uuid(event), *event)).collect();
+
+    for event in listed {
+        if let Some(stored) = stored_uuids.get(&event.uuid) {
+            event.uuid = *stored;
+        }
+    }
 }
 
 /// Requeues events whose hold expired during a long outage and is no longer released automatically. Holds that an operator
@@ -132,12 +156,13 @@ fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Resu
     if on_hold.is_empty() {
         return Ok(());
     }
+
     let holds = connector.publisher.held().map_err(|error| ConnectorError::Paused(error.to_string()))?;
     for (number, held) in holds.into_iter().filter(|(_, held)| held.refused.is_some()) {
         let &[(event, version)] = held.objects.as_slice() else { continue };
-        let entry = on_hold.get(&event).filter(|entry| entry.version == version.0);
+        let Some(entry) = on_hold.get(&event) else { continue };
         // If it cannot be cancelled now, the next run tries again.
-        if let Some(entry) = entry.filter(|_| connector.publisher.cancel_hold(number).is_ok()) {
+        if entry.version == version.0 && connector.publisher.cancel_hold(number).is_ok() {
             state.record(vec![(event, waiting(entry.version, Some(entry)))])?;
         }
     }
@@ -175,7 +200,8 @@ fn basis(connector: &MispConnector) -> String {
     HEXLOWER.encode(&domain::NATIVE.digest(&pieces))
 }
 
-/// Processes one event. After an error at the server or this hub, the event is retried in the next run.
+/// Downloads, checks and publishes one event. After an error at the server or this hub, the event is retried in the
+/// next run.
 async fn process(
     connector: &MispConnector,
     source: &PullSource,
@@ -186,36 +212,15 @@ async fn process(
     if let Some(resolution) = settled(connector, event, waiting)? {
         return Ok(resolution);
     }
-    let document = match source.event(event).await {
-        Ok(Some(document)) => document,
-        Ok(None) => return Ok((SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it".to_owned())),
-        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
-            return Ok((SyncOutcome::TooLarge, error.to_string()));
-        }
-        Err(error) => return Err(error),
+
+    let document = match download_event(connector, source, event).await? {
+        ControlFlow::Continue(document) => document,
+        ControlFlow::Break(outcome) => return Ok(outcome),
     };
-    if is_converted_copy(event, &document) {
-        return Ok((SyncOutcome::NotOurs, "a hub converted this event from an object of another format".to_owned()));
-    }
-    let document = match source {
-        PullSource::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
-        PullSource::Feed(_) => document,
-    };
+
     // Acquired after the download: a slow server must not keep accounts from writing.
     let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
-    let own = host(&connector.hub);
-    let now = connector.hub.now();
-    let spare = *event;
-    let publisher = connector.publisher.clone();
-    let read = move || {
-        let document = publisher.normalise(document)?;
-        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
-        let read =
-            forget_deleted(document).and_then(|kept| Contribution::read(kept, Creator::IfUnnamed(&own), spare, now));
-        read.map_err(PublishError::Parse)
-    };
-    let read = cresset_tasks::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
-    let contribution = match read {
+    let contribution = match parse_event(connector, *event, document).await? {
         Ok(contribution) if contribution.uuid != *event => {
             return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
         }
@@ -226,34 +231,100 @@ async fn process(
         Err(error) if error.is_passing() => return Err(ConnectorError::Paused(error.to_string())),
         Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
     };
+
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
     if let Some(resolution) = settled(connector, event, waiting)? {
         return Ok(resolution);
     }
+
     // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
     state.record(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
     let claim = claim_of(*event, organisation(connector), Some(contribution.version));
     connector.publisher.claim(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
+
+    publish_event(connector, contribution, waiting).await
+}
+
+/// Downloads an event with its custom clusters. Breaks with the outcome if there is nothing to publish.
+async fn download_event(
+    connector: &MispConnector,
+    source: &PullSource,
+    event: &ObjectUuid,
+) -> Result<ControlFlow<OutcomeWithReason, Vec<u8>>> {
+    let skip = |outcome, reason: &str| Ok(ControlFlow::Break((outcome, reason.to_owned())));
+
+    let document = match source.event(event).await {
+        Ok(Some(document)) => document,
+        Ok(None) => return skip(SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it"),
+        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
+            return skip(SyncOutcome::TooLarge, &error.to_string());
+        }
+        Err(error) => return Err(error),
+    };
+    if is_converted_copy(event, &document) {
+        return skip(SyncOutcome::NotOurs, "a hub converted this event from an object of another format");
+    }
+
+    // A server's event has only the tags of its custom clusters.
+    let document = match source {
+        PullSource::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
+        PullSource::Feed(_) => document,
+    };
+    Ok(ControlFlow::Continue(document))
+}
+
+/// Normalises and parses an event on a blocking thread. The outer error means that the thread has failed.
+async fn parse_event(
+    connector: &MispConnector,
+    event: ObjectUuid,
+    document: Vec<u8>,
+) -> Result<Result<Contribution, PublishError>> {
+    let default_creator = host(&connector.hub);
+    let now = connector.hub.now();
+    let publisher = connector.publisher.clone();
+
+    let parse = move || {
+        let document = publisher.normalise(document)?;
+        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
+        let document = forget_deleted(document).map_err(PublishError::Parse)?;
+        Contribution::read(document, Creator::IfUnnamed(&default_creator), event, now).map_err(PublishError::Parse)
+    };
+    cresset_tasks::spawn_blocking(parse).await.map_err(|_| ConnectorError::Stopped)
+}
+
+/// Publishes a pulled event, which the caller has locked and claimed for the server.
+async fn publish_event(
+    connector: &MispConnector,
+    contribution: Contribution,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
+    let event = &contribution.uuid;
     let mut document = contribution.document;
-    if let Some(version) = returning_version(connector, event, waiting)?.filter(|next| *next > contribution.version) {
+
+    // An event that returns after a withdrawal needs a later version than the one that MISP reuses.
+    if let Some(version) = returning_version(connector, event, waiting)?
+        && version > contribution.version
+    {
         let mut revision = Revision::default();
         revision.set_version(version);
         document = revision.apply(&document).map_err(|_| ConnectorError::Unreadable("events/view"))?;
     }
+
     // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
-    let ((outcome, detail), earlier) = match &published {
-        Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
-        Err(error) if error.kind == ErrorKind::Invalid => ((SyncOutcome::Refused, error.problem().message), None),
+    let (outcome, mut detail) = match &published {
+        Ok(report) => resolution(report),
+        Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
         Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
     };
-    let detail = match outcome {
-        SyncOutcome::Refused if waiting.is_theirs => {
-            missing::kept_elsewhere(connector, event, earlier.unwrap_or_default(), &detail)
-        }
-        _ => detail,
-    };
+
+    // Other hubs may still have an earlier version, which the operator needs to know.
+    if outcome == SyncOutcome::Refused && waiting.is_theirs {
+        let object = published.as_ref().ok().and_then(|report| report.objects.first());
+        let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
+        detail = missing::kept_elsewhere(connector, event, earlier, &detail);
+    }
     Ok((outcome, detail))
 }
 
@@ -264,23 +335,30 @@ fn settled(connector: &MispConnector, event: &ObjectUuid, waiting: &SyncEntry) -
         // Releases up to 0.2.0 recorded ownership only in the connector's state.
         connector.publisher.adopt(&claim.object, &claim.organisation)?;
     }
+
     let versions = connector.publisher.known_versions(&claim.object)?;
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         let snapshot = connector.hub.membership();
         let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
         return Ok(Some((SyncOutcome::NotOurs, format!("the hub of {owner} shares this event"))));
     }
+
+    // The server has republished an event that this connector withdrew, so it must be fetched.
     if returning_version(connector, event, waiting)?.is_some() {
         return Ok(None);
     }
+
     // Skip a version that this hub already has, unless policy kept it from all other hubs: the policy may have changed since.
-    if let Some(newest) = versions.last().filter(|known| known.version().0 >= waiting.version)
-        && (newest.version().0 > waiting.version
-            || !waiting.is_theirs
-            || !connector.publisher.was_kept_local(newest)?)
+    if let Some(newest) = versions.last()
+        && newest.version().0 >= waiting.version
     {
-        return Ok(Some((SyncOutcome::Unchanged, String::new())));
+        let is_same_version = newest.version().0 == waiting.version;
+        let should_retry = is_same_version && waiting.is_theirs && connector.publisher.was_kept_local(newest)?;
+        if !should_retry {
+            return Ok(Some((SyncOutcome::Unchanged, String::new())));
+        }
     }
+
     if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
         return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
     }

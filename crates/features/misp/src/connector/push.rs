@@ -18,57 +18,78 @@ use super::sync_state::SyncProgress;
 use super::update::{DeletionMode, complete, save_after};
 use super::verify::MissingOnServer;
 use super::{
-    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, context, reason,
-    retraction, sightings,
+    ConnectorError, MispConnector, MispSourceKind, Result, SyncDirection, SyncEntry, SyncOutcome, SyncState, context,
+    reason, retraction, sightings,
 };
 use crate::reader::{EventFingerprint, EventReader};
 
 const OFFERED_MAX: usize = 1_000;
 
-/// Runs one push. Without `pushes`, only events that were pushed before are updated or retracted.
-pub(super) async fn run(connector: &MispConnector, state: &mut SyncState, pushes: bool, retries: bool) -> Result<()> {
+/// Runs one push: retractions first, then updates, new events, sightings and annotations.
+///
+/// With [`SyncDirection::Update`], only events that were pushed before are updated or retracted. `retries` also
+/// resends events that the server stored incompletely.
+pub(super) async fn run(
+    connector: &MispConnector,
+    state: &mut SyncState,
+    direction: SyncDirection,
+    retries: bool,
+) -> Result<()> {
+    let is_full_push = direction == SyncDirection::Push;
     if connector.config.kind == MispSourceKind::Feed {
         return Err(ConnectorError::NoServer);
     }
-    if !pushes && !state.entries().any(|(_, entry)| entry.may_be_stored()) {
+    if !is_full_push && !state.entries().any(|(_, entry)| entry.may_be_stored()) {
         return Ok(());
     }
-    let survey = PushCandidates::take(connector, state, pushes).await?;
+
+    let candidates = PushCandidates::take(connector, state, is_full_push).await?;
     // Save the backlog first, so that anything that fails or is deferred in this round is retried in the next.
-    state.backlog = survey.backlog(|event, fingerprint| match state.get(event) {
-        Some(entry) if pushes || entry.marks().was_pushed => !is_settled(entry, fingerprint),
-        _ => pushes,
+    state.backlog = candidates.backlog(|event, fingerprint| match state.get(event) {
+        Some(entry) if is_full_push || entry.marks().was_pushed => !is_settled(entry, fingerprint),
+        _ => is_full_push,
     });
-    let PushCandidates { shown, hidden, .. } = survey;
-    let closed = retraction::closed(connector, state, hidden).await?;
-    let (updates, mut offers) = due(connector, state, &shown, retries);
-    offers.retain(|_| pushes);
-    let lacks_context =
-        |(event, fingerprint)| state.get(event).is_some_and(|entry| context::is_due(entry, fingerprint));
-    let is_told = !pushes || !(sightings::news(state, &shown).next().is_some() || shown.iter().any(lacks_context));
-    if closed.is_empty() && updates.is_empty() && offers.is_empty() && is_told {
+
+    let PushCandidates { shown: visible, hidden, .. } = candidates;
+    let retractions = retraction::closed(connector, state, hidden).await?;
+    let DueEvents { updates, mut offers } = due(connector, state, &visible, retries);
+    if !is_full_push {
+        offers.clear();
+    }
+    let has_extras = is_full_push && has_sightings_or_context_to_push(state, &visible);
+    if retractions.is_empty() && updates.is_empty() && offers.is_empty() && !has_extras {
         // Nothing has changed, so the server is not contacted.
         return Ok(());
     }
+
     let server = MispServerClient::connect(&connector.config)?;
-    let version = server.version().await?;
-    if !version.takes_others {
+    let capabilities = server.version().await?;
+    if !capabilities.can_sync {
         // Without the sync permission, the server would record the sync user's organisation as each event's creator.
         return Err(ConnectorError::NoSync);
     }
+
+    // A stage that fails does not keep the later ones from running.
     let mut stages = StageErrors::default();
-    stages.record(retraction::run(connector, &server, state, closed).await)?;
+    stages.record(retraction::run(connector, &server, state, retractions).await)?;
     stages.record(push_all(connector, &server, state, updates, &mut FailureCounter::default()).await)?;
     stages.record(offer(connector, &server, state, &offers).await)?;
-    if pushes && version.takes_sightings {
-        stages.record(sightings::push(connector, &server, state, &shown).await)?;
+    if is_full_push && capabilities.can_push_sightings {
+        stages.record(sightings::push(connector, &server, state, &visible).await)?;
     }
-    if pushes {
-        stages.record(context::push(connector, (&server, &version), state, &shown).await)?;
+    if is_full_push {
+        stages.record(context::push(connector, &server, &capabilities, state, &visible).await)?;
     }
     stages.finish()
 }
 
+fn has_sightings_or_context_to_push(state: &SyncState, visible: &BTreeMap<ObjectUuid, EventFingerprint>) -> bool {
+    let lacks_context =
+        |(event, fingerprint)| state.get(event).is_some_and(|entry| context::is_due(entry, fingerprint));
+    sightings::news(state, visible).next().is_some() || visible.iter().any(lacks_context)
+}
+
+/// Offers events to the server in batches, and pushes those that it asks for.
 async fn offer(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -81,6 +102,7 @@ async fn offer(
             offered.iter().map(|(event, fingerprint)| (*event, in_seconds(fingerprint.version))).collect();
         let wanted = server.wanted(&names).await?;
         let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
+
         let known = known
             .into_iter()
             .map(|(event, fingerprint)| (event, SyncEntry::new(fingerprint.version, SyncOutcome::Known, "")));
@@ -91,6 +113,13 @@ async fn offer(
 }
 
 type VisibleEvent = (ObjectUuid, EventFingerprint);
+
+struct DueEvents {
+    /// Pushed before: the server's copy has to be checked.
+    updates: Vec<VisibleEvent>,
+    /// Not pushed yet: the server may lack them.
+    offers: Vec<VisibleEvent>,
+}
 
 /// Whether the server may lack the current version of an event that it was offered.
 fn is_outdated(entry: &SyncEntry, fingerprint: &EventFingerprint, retries: bool) -> bool {
@@ -105,7 +134,7 @@ fn is_settled(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     let marks = entry.marks();
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
     (entry.outcome.is_from_server() || !is_due)
-        && [0, marks.told].contains(&fingerprint.sightings)
+        && [0, marks.pushed_sightings_digest].contains(&fingerprint.sightings)
         && !context::is_due(entry, fingerprint)
 }
 
@@ -113,13 +142,14 @@ fn is_settled(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
 fn due(
     connector: &MispConnector,
     state: &SyncState,
-    shown: &BTreeMap<ObjectUuid, EventFingerprint>,
+    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
     retries: bool,
-) -> (Vec<VisibleEvent>, Vec<VisibleEvent>) {
+) -> DueEvents {
     let may_retract = retraction::retractions_allowed(connector);
     let mut updates = Vec::new();
     let mut offers = Vec::new();
-    for (event, fingerprint) in shown {
+
+    for (event, fingerprint) in visible {
         let Some(entry) = state.get(event) else {
             offers.push((*event, *fingerprint));
             continue;
@@ -127,20 +157,28 @@ fn due(
         if entry.outcome.is_from_server() {
             continue;
         }
-        let marks = entry.marks();
-        let is_to_do = is_outdated(entry, fingerprint, retries);
-        match marks.was_pushed {
-            true if is_to_do || (may_retract && marks.view != fingerprint.view) => updates.push((*event, *fingerprint)),
-            false if is_to_do => offers.push((*event, *fingerprint)),
-            _ => {}
+
+        let progress = entry.marks();
+        let needs_push = is_outdated(entry, fingerprint, retries);
+        if progress.was_pushed {
+            // Policy can change what the server may see of an event, without a new version.
+            let has_view_changed = progress.view != fingerprint.view;
+            if needs_push || (may_retract && has_view_changed) {
+                updates.push((*event, *fingerprint));
+            }
+        } else if needs_push {
+            offers.push((*event, *fingerprint));
         }
     }
-    let failures = |(event, _): &VisibleEvent| state.get(event).map_or(0, |entry| entry.marks().missed);
+
+    // Repeated failures end a stage, so events that keep failing go last.
+    let failures = |(event, _): &VisibleEvent| state.get(event).map_or(0, |entry| entry.marks().failed_updates);
     updates.sort_by_key(failures);
     offers.sort_by_key(failures);
-    (updates, offers)
+    DueEvents { updates, offers }
 }
 
+/// Pushes each event and records its outcome. Stops after repeated failures.
 async fn push_all(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -149,14 +187,17 @@ async fn push_all(
     failures: &mut FailureCounter,
 ) -> Result<()> {
     for (event, fingerprint) in events {
-        let before = state.get(&event).cloned();
-        let mut marks = SyncProgress { was_pushed: true, ..before.as_ref().map(SyncEntry::marks).unwrap_or_default() };
-        let was_pushed = before.as_ref().is_some_and(|before| before.marks().was_pushed);
-        let failure = |detail: &str| SyncEntry::new(fingerprint.version, SyncOutcome::Failed, detail);
+        let version = fingerprint.version;
+        let previous = state.get(&event).cloned();
+        let mut progress = previous.as_ref().map(SyncEntry::marks).unwrap_or_default();
+        let was_pushed = progress.was_pushed;
+        progress.was_pushed = true;
+
+        // Record a first push before it begins, so that a crash cannot leave an untracked copy on the server.
         if !was_pushed {
-            // Record the push first, so that a crash cannot leave an untracked copy on the server.
-            let begun = failure("the hub stopped while pushing this event");
-            if state.record(vec![(event, SyncEntry { marks: Some(marks), ..begun })])? > 0 {
+            let begun = SyncEntry::new(version, SyncOutcome::Failed, "the hub stopped while pushing this event");
+            let left_out = state.record(vec![(event, SyncEntry { marks: Some(progress), ..begun })])?;
+            if left_out > 0 {
                 let server = &connector.config.name;
                 let event = event.hyphenated();
                 tracing::warn!(
@@ -167,109 +208,182 @@ async fn push_all(
                 continue;
             }
         }
-        match push_event(connector, server, state, event, fingerprint, before.as_ref(), &mut marks).await {
+
+        let push = EventPush { connector, server, event, version, previous: previous.as_ref() };
+        match push.run(state, &mut progress).await {
             Ok(Some(entry)) => {
-                let was_pushed = was_pushed || entry.outcome != SyncOutcome::Declined;
-                let marks = SyncProgress { view: fingerprint.view, was_pushed, missed: 0, is_verified: true, ..marks };
-                state.record(vec![(event, SyncEntry { marks: Some(marks), ..entry })])?;
+                progress.was_pushed = was_pushed || entry.outcome != SyncOutcome::Declined;
+                progress.view = fingerprint.view;
+                progress.failed_updates = 0;
+                progress.is_verified = true;
+                state.record(vec![(event, SyncEntry { marks: Some(progress), ..entry })])?;
                 failures.record_success();
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
             Ok(None) => {
-                let hidden = failure("the event is no longer visible to this connector");
-                state.record(vec![(event, SyncEntry { marks: Some(marks), ..hidden })])?;
+                let hidden =
+                    SyncEntry::new(version, SyncOutcome::Failed, "the event is no longer visible to this connector");
+                state.record(vec![(event, SyncEntry { marks: Some(progress), ..hidden })])?;
             }
             Err(error) => {
-                let failed = match before {
-                    // Keep `StillThere` until the server confirms the removal.
-                    Some(before) if before.outcome == SyncOutcome::StillThere => {
-                        SyncEntry { detail: reason(&error), ..before }
-                    }
-                    Some(before) if before.version == fingerprint.version => {
-                        before.failed(SyncOutcome::Failed, reason(&error))
-                    }
-                    _ => failure("").failed(SyncOutcome::Failed, reason(&error)),
-                };
-                state.record(vec![(event, SyncEntry { marks: Some(marks.missed_again()), ..failed })])?;
+                let failed = failed_push_entry(previous, version, &error);
+                state.record(vec![(event, SyncEntry { marks: Some(progress.missed_again()), ..failed })])?;
                 failures.record_failure(error)?;
             }
         }
     }
+
     Ok(())
 }
 
-/// Pushes one event, and deletes elements that the server is no longer allowed to have. Returns `None` if there is nothing to push.
-/// After an error, the next run retries.
-async fn push_event(
-    connector: &MispConnector,
-    server: &MispServerClient,
-    state: &mut SyncState,
+/// The entry for a push that has failed. The count of failures starts again with each version.
+fn failed_push_entry(previous: Option<SyncEntry>, version: u64, error: &ConnectorError) -> SyncEntry {
+    let detail = reason(error);
+    match previous {
+        // Keep `StillThere` until the server confirms the removal.
+        Some(previous) if previous.outcome == SyncOutcome::StillThere => SyncEntry { detail, ..previous },
+        Some(previous) if previous.version == version => previous.failed(SyncOutcome::Failed, detail),
+        _ => SyncEntry::new(version, SyncOutcome::Failed, "").failed(SyncOutcome::Failed, detail),
+    }
+}
+
+/// The push of one version of one event.
+struct EventPush<'a> {
+    connector: &'a MispConnector,
+    server: &'a MispServerClient,
     event: ObjectUuid,
-    fingerprint: EventFingerprint,
-    before: Option<&SyncEntry>,
-    marks: &mut SyncProgress,
-) -> Result<Option<SyncEntry>> {
-    let entry = |outcome, detail: String| Ok(Some(SyncEntry::new(fingerprint.version, outcome, detail)));
-    let mut left = 0;
-    for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-        let Some(remote) = server.copy(&event).await? else {
-            let stored = [SyncOutcome::Pushed, SyncOutcome::Incomplete, SyncOutcome::StillThere];
-            let was_there = |before: &SyncEntry| stored.contains(&before.outcome) && marks.is_verified;
-            if before.is_some_and(|before| was_there(before) && before.version == fingerprint.version) {
-                // Only a new version is pushed again.
-                return entry(SyncOutcome::Declined, "it was deleted on the server".to_owned());
+    version: u64,
+    /// The event's sync state before this push.
+    previous: Option<&'a SyncEntry>,
+}
+
+/// The result of one attempt to update the server's copy. `remaining` counts elements that it must not keep.
+enum UpdateAttempt {
+    Finished(SyncEntry),
+    /// The server may no longer see the event.
+    Hidden,
+    /// Nothing was sent, because it would change nothing.
+    Skipped {
+        remaining: usize,
+    },
+    /// The server accepted the update, but did not apply all deletions.
+    DeletionsIgnored {
+        remaining: usize,
+    },
+}
+
+impl EventPush<'_> {
+    /// Pushes the event, and deletes elements that the server is no longer allowed to have. Returns `None` if there
+    /// is nothing to push. After an error, the next run retries.
+    async fn run(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
+        let mut undeleted = 0;
+
+        // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
+        for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
+            let Some(remote) = self.server.copy(&self.event).await? else {
+                return self.add_to_server(state, progress).await;
+            };
+
+            match self.update_on_server(remote, deletion).await? {
+                UpdateAttempt::Finished(entry) => return Ok(Some(entry)),
+                UpdateAttempt::Hidden => return Ok(None),
+                UpdateAttempt::DeletionsIgnored { remaining } => undeleted = remaining,
+                UpdateAttempt::Skipped { remaining } => {
+                    undeleted = remaining;
+                    break;
+                }
             }
-            let read = connector
-                .read(move |reader| Ok(text(reader, event)?.map(|text| (RemoteCopy::read("events/add", &text), text))));
-            let Some((pushed, text)) = read.await? else { return Ok(None) };
-            let pushed = pushed?;
-            // Recorded first: the server may store it even if the response is lost.
-            marks.was_added = true;
-            state.mark_events(vec![(event, *marks)])?;
-            if let Some(reason) = server.refusal(server.add(text).await).await? {
-                // MISP also answers with an error if it fails after it has stored the event.
-                marks.was_added = server.has(&event).await?;
-                let outcome = if marks.was_added { SyncOutcome::Incomplete } else { SyncOutcome::Declined };
-                return entry(outcome, reason);
-            }
-            return Ok(Some(verified(fingerprint.version, &pushed, server.copy(&event).await?.as_ref())));
+        }
+
+        let first_attempt = SyncEntry::new(self.version, SyncOutcome::StillThere, "");
+        Ok(Some(retraction::still_there(self.previous.unwrap_or(&first_attempt), self.version, undeleted)))
+    }
+
+    /// Creates the event on a server that does not have it. Returns `None` if there is nothing to push.
+    async fn add_to_server(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
+        let Self { connector, server, event, version, previous } = *self;
+
+        // Respect a deletion on the server: only a new version is pushed again.
+        if let Some(previous) = previous
+            && matches!(previous.outcome, SyncOutcome::Pushed | SyncOutcome::Incomplete | SyncOutcome::StillThere)
+            && progress.is_verified
+            && previous.version == version
+        {
+            return Ok(Some(SyncEntry::new(version, SyncOutcome::Declined, "it was deleted on the server")));
+        }
+
+        let serialised = connector.read(move |reader| {
+            let Some(body) = text(reader, event)? else { return Ok(None) };
+            Ok(Some((RemoteCopy::read("events/add", &body), body)))
+        });
+        let Some((expected, body)) = serialised.await? else { return Ok(None) };
+        let expected = expected?;
+
+        // Recorded first: the server may store it even if the response is lost.
+        progress.was_added = true;
+        state.mark_events(vec![(event, *progress)])?;
+        if let Some(reason) = server.refusal(server.add(body).await).await? {
+            // MISP also answers with an error if it fails after it has stored the event.
+            progress.was_added = server.has(&event).await?;
+            let outcome = if progress.was_added { SyncOutcome::Incomplete } else { SyncOutcome::Declined };
+            return Ok(Some(SyncEntry::new(version, outcome, reason)));
+        }
+
+        let stored = server.copy(&event).await?;
+        Ok(Some(verified(version, &expected, stored.as_ref())))
+    }
+
+    /// Brings `remote`, the server's copy, in line with what the server may see now.
+    async fn update_on_server(&self, remote: RemoteCopy, deletion: DeletionMode) -> Result<UpdateAttempt> {
+        let Self { connector, server, event, version, previous } = *self;
+        let Some(mut body) = connector.read(move |reader| document(reader, event)).await? else {
+            return Ok(UpdateAttempt::Hidden);
         };
-        let Some(mut document) = connector.read(move |reader| document(reader, event)).await? else { return Ok(None) };
         let known = connector.read(move |reader| reader.known_elements(&event)).await?;
-        let Some(fields) = document.get_mut("Event").and_then(Value::as_object_mut) else { return Ok(None) };
+        let Some(fields) = body.get_mut("Event").and_then(Value::as_object_mut) else {
+            return Ok(UpdateAttempt::Hidden);
+        };
+
         let is_stored = MissingOnServer::of(&RemoteCopy::of_pushed(fields)?, &remote).detail().is_none();
         let update = complete(fields, &remote, &known, deletion);
-        let is_settled = is_stored && !update.differs;
-        let is_to_wait =
-            before.is_some_and(|before| before.version == fingerprint.version && retraction::is_to_wait(before));
-        if is_settled && update.removed.is_empty() {
-            return entry(SyncOutcome::Pushed, String::new());
+        let is_current = is_stored && !update.differs;
+        let has_removals = !update.removed.is_empty();
+        let is_removed = |element: &ObjectUuid| update.removed.contains(element);
+
+        // Each push alerts the server's users, so send none that would change nothing.
+        if is_current && !has_removals {
+            return Ok(UpdateAttempt::Finished(SyncEntry::new(version, SyncOutcome::Pushed, "")));
         }
-        if is_settled || (is_to_wait && !update.removed.is_empty()) {
-            // Pushing it again would change nothing.
-            left = remote.count_living(&|element| update.removed.contains(element));
-            break;
+        let is_backing_off = previous.is_some_and(|entry| entry.version == version && retraction::is_to_wait(entry));
+        if is_current || (is_backing_off && has_removals) {
+            return Ok(UpdateAttempt::Skipped { remaining: remote.count_living(&is_removed) });
         }
-        if let Some(left) =
-            retraction::remove_proposals(server, &event, &remote, &|it| update.removed.contains(it)).await?
-        {
-            save_after(fields, left.saved);
+
+        // Proposals would keep a removed value. Deleting them changes the server's copy, and ours must be newer.
+        if let Some(changed) = retraction::remove_proposals(server, &event, &remote, &is_removed).await? {
+            save_after(fields, changed.saved);
         }
-        let pushed = RemoteCopy::of_pushed(fields)?;
+        let expected = RemoteCopy::of_pushed(fields)?;
         drop(remote);
-        match server.refusal(server.edit(&event, &document).await).await? {
-            Some(reason) if update.removed.is_empty() => return entry(SyncOutcome::Declined, reason),
-            Some(reason) => return Ok(Some(retraction::refused(fingerprint.version, &reason))),
-            None => drop(document),
+
+        if let Some(reason) = server.refusal(server.edit(&event, &body).await).await? {
+            let entry = if has_removals {
+                retraction::refused(version, &reason)
+            } else {
+                SyncEntry::new(version, SyncOutcome::Declined, reason)
+            };
+            return Ok(UpdateAttempt::Finished(entry));
         }
-        let remote = server.copy(&event).await?;
-        left = remote.as_ref().map_or(0, |remote| remote.count_living(&|element| update.removed.contains(element)));
-        if left == 0 {
-            return Ok(Some(verified(fingerprint.version, &pushed, remote.as_ref())));
+        drop(body);
+
+        // MISP reports success even if it ignores a part of the update, so read the event back.
+        let stored = server.copy(&event).await?;
+        let remaining = stored.as_ref().map_or(0, |stored| stored.count_living(&is_removed));
+        if remaining > 0 {
+            return Ok(UpdateAttempt::DeletionsIgnored { remaining });
         }
+        Ok(UpdateAttempt::Finished(verified(version, &expected, stored.as_ref())))
     }
-    let before = before.cloned().unwrap_or_else(|| SyncEntry::new(fingerprint.version, SyncOutcome::StillThere, ""));
-    Ok(Some(retraction::still_there(&before, fingerprint.version, left)))
 }
 
 /// The outcome of an accepted push, determined by reading back the server's copy.
@@ -287,7 +401,7 @@ fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>
     Ok(whole.map(|event| for_server(event).into_document()))
 }
 
-/// Like `document`, but serialised portion by portion.
+/// Serialises the parts of an event that the server is allowed to have, portion by portion.
 fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
     // The text stays compressed until the decoded event is dropped.
     let text = reader.for_push(&event)?.and_then(|event| {

@@ -135,10 +135,10 @@ fn distinct(mut elements: Vec<RemoteCopy>) -> Vec<RemoteCopy> {
 }
 
 /// Hashes an element's content, ignoring case: servers store some values in lower case.
-pub(super) fn hash_content<'w>(word: impl Fn(&str) -> Option<&'w str>) -> u64 {
+pub(super) fn hash_content<'w>(field: impl Fn(&str) -> Option<&'w str>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    CONTENT_FIELDS.map(|name| word(name).unwrap_or_default().trim().to_lowercase()).hash(&mut hasher);
-    TIMES.map(|name| word(name).is_none_or(str::is_empty)).hash(&mut hasher);
+    CONTENT_FIELDS.map(|name| field(name).unwrap_or_default().trim().to_lowercase()).hash(&mut hasher);
+    TIMES.map(|name| field(name).is_none_or(str::is_empty)).hash(&mut hasher);
     hasher.finish()
 }
 
@@ -162,23 +162,23 @@ struct RawRemoteElement {
     content: LenientJsonScalar,
     first_seen: LenientJsonScalar,
     last_seen: LenientJsonScalar,
-    #[serde(rename = "Tag", deserialize_with = "list")]
+    #[serde(rename = "Tag", deserialize_with = "deserialize_list")]
     tags: Vec<Tag>,
-    #[serde(rename = "Attribute", deserialize_with = "list")]
+    #[serde(rename = "Attribute", deserialize_with = "deserialize_list")]
     attributes: Vec<RemoteCopy>,
-    #[serde(rename = "Object", deserialize_with = "list")]
+    #[serde(rename = "Object", deserialize_with = "deserialize_list")]
     objects: Vec<RemoteCopy>,
-    #[serde(rename = "EventReport", deserialize_with = "list")]
+    #[serde(rename = "EventReport", deserialize_with = "deserialize_list")]
     reports: Vec<RemoteCopy>,
-    #[serde(rename = "ObjectReference", deserialize_with = "references")]
+    #[serde(rename = "ObjectReference", deserialize_with = "deserialize_references")]
     references: Vec<RemoteCopy>,
-    #[serde(rename = "Note", deserialize_with = "list")]
+    #[serde(rename = "Note", deserialize_with = "deserialize_list")]
     notes: Vec<RemoteCopy>,
-    #[serde(rename = "Opinion", deserialize_with = "list")]
+    #[serde(rename = "Opinion", deserialize_with = "deserialize_list")]
     opinions: Vec<RemoteCopy>,
-    #[serde(rename = "Relationship", deserialize_with = "list")]
+    #[serde(rename = "Relationship", deserialize_with = "deserialize_list")]
     relationships: Vec<RemoteCopy>,
-    #[serde(rename = "ShadowAttribute", deserialize_with = "list")]
+    #[serde(rename = "ShadowAttribute", deserialize_with = "deserialize_list")]
     proposals: Vec<Proposal>,
 }
 
@@ -190,12 +190,12 @@ struct Proposal {
 }
 
 /// Deserialises a list, accepting `null` as empty because some tools write that.
-fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+fn deserialize_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 /// In a reference, `Attribute` and `Object` are copies of its target, not lists.
-fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCopy>, D::Error> {
+fn deserialize_references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCopy>, D::Error> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Reference {
@@ -205,7 +205,7 @@ fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCo
     let remote = |Reference { uuid, deleted }| {
         RemoteCopy::from(RawRemoteElement { uuid, deleted, ..RawRemoteElement::default() })
     };
-    Ok(list(deserializer)?.into_iter().map(remote).collect())
+    Ok(deserialize_list(deserializer)?.into_iter().map(remote).collect())
 }
 
 #[derive(Default, Deserialize)]
@@ -217,43 +217,47 @@ struct Tag {
 }
 
 impl From<RawRemoteElement> for RemoteCopy {
-    fn from(stated: RawRemoteElement) -> Self {
-        let is_deleted = stated.deleted.is_true();
+    /// Reduces a parsed element to what a comparison needs. Its content is kept only as a hash.
+    fn from(raw: RawRemoteElement) -> Self {
+        let is_deleted = raw.deleted.is_true();
         let content_hash = hash_content(|name| {
-            let word = match name {
-                "type" => &stated.r#type,
-                "value" => &stated.value,
-                "comment" => &stated.comment,
-                "info" => &stated.info,
-                "name" => &stated.name,
-                "content" => &stated.content,
-                "first_seen" => &stated.first_seen,
-                "last_seen" => &stated.last_seen,
+            let field = match name {
+                "type" => &raw.r#type,
+                "value" => &raw.value,
+                "comment" => &raw.comment,
+                "info" => &raw.info,
+                "name" => &raw.name,
+                "content" => &raw.content,
+                "first_seen" => &raw.first_seen,
+                "last_seen" => &raw.last_seen,
                 _ => return None,
             };
-            Some(&word.0)
+            Some(&field.0)
         });
+
         let tags =
-            stated.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
-        let open = stated.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
-        let emptied = [&stated.value, &stated.comment, &stated.name];
+            raw.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
+        let open_proposals = raw.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
         let lists = RemoteChildren {
-            proposals: open.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
+            proposals: open_proposals.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
             tags: tags.collect(),
-            attributes: distinct(stated.attributes),
-            objects: distinct(stated.objects),
-            reports: distinct(stated.reports),
-            references: distinct(stated.references),
-            notes: [stated.notes, stated.opinions, stated.relationships].into_iter().flatten().collect(),
+            attributes: distinct(raw.attributes),
+            objects: distinct(raw.objects),
+            reports: distinct(raw.reports),
+            references: distinct(raw.references),
+            notes: [raw.notes, raw.opinions, raw.relationships].into_iter().flatten().collect(),
         };
+
+        // This hub retracts an element by deleting it and overwriting its content with a placeholder.
+        let content_fields = [&raw.value, &raw.comment, &raw.name];
         Self {
-            uuid: ObjectUuid::parse_hyphenated(&stated.uuid.0).ok(),
-            saved: stated.timestamp.0.parse().unwrap_or_default(),
+            uuid: ObjectUuid::parse_hyphenated(&raw.uuid.0).ok(),
+            saved: raw.timestamp.0.parse().unwrap_or_default(),
             is_deleted,
-            is_emptied: is_deleted && emptied.into_iter().any(|word| word.0 == DELETED),
-            has_file: has_file(&stated.r#type.0),
+            is_emptied: is_deleted && content_fields.into_iter().any(|field| field.0 == DELETED),
+            has_file: has_file(&raw.r#type.0),
             content_hash,
-            lists: (!lists.is_empty()).then(|| Box::new(lists)),
+            lists: if lists.is_empty() { None } else { Some(Box::new(lists)) },
         }
     }
 }
@@ -269,6 +273,7 @@ impl LenientJsonScalar {
 }
 
 impl<'de> Deserialize<'de> for LenientJsonScalar {
+    /// Reads any JSON scalar as text. `null` becomes the empty string.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct ScalarVisitor;
 

@@ -30,26 +30,36 @@ pub(super) async fn closed(
     if hidden.is_empty() || !retractions_allowed(connector) {
         return Ok(Vec::new());
     }
-    let closed = connector.read(move |reader| {
-        let mut closed = Vec::new();
+
+    let lookup = connector.read(move |reader| {
+        let mut retractions = Vec::new();
         for event in hidden {
-            closed.extend(reader.unavailable(&event)?.map(|why| (event, why)));
+            if let Some(unavailability) = reader.unavailable(&event)? {
+                retractions.push((event, unavailability));
+            }
         }
-        Ok(closed)
+        Ok(retractions)
     });
-    let closed = closed.await?;
-    // Recorded first, so that `status` shows them while the server is down.
-    let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
-    let noted = noted.filter(|(_, entry)| entry.outcome != SyncOutcome::StillThere);
-    let note = |(event, entry): (ObjectUuid, &SyncEntry)| {
-        let noted = SyncEntry::new(entry.version, SyncOutcome::StillThere, "the server's copy must be removed");
-        let marks = Some(SyncProgress { was_pushed: true, context: 0, ..entry.marks() });
-        (event, SyncEntry { marks, ..noted })
-    };
-    state.record(noted.map(note).collect())?;
-    Ok(closed)
+    let retractions = lookup.await?;
+
+    // Record them before contacting the server, so that `status` shows them while it is down.
+    let mut entries = Vec::new();
+    for (event, _) in &retractions {
+        if let Some(entry) = state.get(event)
+            && entry.outcome != SyncOutcome::StillThere
+        {
+            let mut pending =
+                SyncEntry::new(entry.version, SyncOutcome::StillThere, "the server's copy must be removed");
+            pending.marks = Some(SyncProgress { was_pushed: true, context: 0, ..entry.marks() });
+            entries.push((*event, pending));
+        }
+    }
+    state.record(entries)?;
+
+    Ok(retractions)
 }
 
+/// Retracts each event from the server, and records the outcome. Stops after repeated failures.
 pub(super) async fn run(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -57,26 +67,30 @@ pub(super) async fn run(
     mut events: Vec<(ObjectUuid, Unavailability)>,
 ) -> Result<()> {
     let mut failures = FailureCounter::default();
-    events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.marks().missed));
-    for (event, why) in events {
-        let Some(before) = state.get(&event).cloned() else { continue };
-        let known = match why {
+
+    // Events that keep failing go last, so that they do not block the others.
+    events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.marks().failed_updates));
+    for (event, unavailability) in events {
+        let Some(previous) = state.get(&event).cloned() else { continue };
+        let known = match unavailability {
             // Elements that were added on the server stay.
             Unavailability::Temporarily => Some(connector.read(move |reader| reader.known_elements(&event)).await?),
             Unavailability::Permanently => None,
         };
-        match retract(server, &event, known.as_ref(), &before).await {
+
+        match retract(server, &event, known.as_ref(), &previous).await {
             Ok(entry) => {
                 state.record(vec![(event, entry)])?;
                 failures.record_success();
             }
             Err(error) => {
-                let marks = Some(before.marks().missed_again());
-                state.record(vec![(event, SyncEntry { detail: reason(&error), marks, ..before })])?;
+                let marks = Some(previous.marks().missed_again());
+                state.record(vec![(event, SyncEntry { detail: reason(&error), marks, ..previous })])?;
                 failures.record_failure(error)?;
             }
         }
     }
+
     Ok(())
 }
 
@@ -85,44 +99,52 @@ async fn retract(
     server: &MispServerClient,
     event: &ObjectUuid,
     known: Option<&KnownElements>,
-    before: &SyncEntry,
+    previous: &SyncEntry,
 ) -> Result<SyncEntry> {
-    let gone = || Ok(SyncEntry::new(before.version, SyncOutcome::Retracted, ""));
-    let was_added = before.marks().was_added;
+    let retracted = || Ok(SyncEntry::new(previous.version, SyncOutcome::Retracted, ""));
+    let was_added = previous.marks().was_added;
     if known.is_none() && was_added && server.has(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
         server.refusal(server.delete(event).await).await?;
     }
-    let Some(mut remote) = server.copy(event).await? else { return gone() };
+    let Some(mut remote) = server.copy(event).await? else { return retracted() };
+
+    // This hub did not create the server's event, which may be an unrelated one with the same UUID.
     if !was_added {
-        return Ok(refused(before.version, "the event must be removed, unless another source also sent it"));
+        return Ok(refused(previous.version, "the event must be removed, unless another source also sent it"));
     }
-    let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
-    if !is_to_wait(before) {
+
+    let must_remove = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
+    if !is_to_wait(previous) {
         // Also discard proposals for new attributes. MISP only hides discarded proposals.
         for proposal in &remote.proposals {
             server.refusal(server.discard_proposal(*proposal).await).await?;
         }
-        remote = remove_proposals(server, event, &remote, is_to_go).await?.unwrap_or(remote);
+        remote = remove_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
     }
+
+    // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-        if is_empty(&remote, is_to_go) || is_to_wait(before) {
+        if is_empty(&remote, must_remove) || is_to_wait(previous) {
             break;
         }
-        let emptied = emptied(event, &remote, is_to_go, deletion);
+
+        let emptied = emptied(event, &remote, must_remove, deletion);
         if let Some(reason) = server.refusal(server.edit(event, &emptied).await).await? {
-            return Ok(refused(before.version, &reason));
+            return Ok(refused(previous.version, &reason));
         }
         match server.copy(event).await? {
-            None => return gone(),
-            Some(left) => remote = left,
+            None => return retracted(),
+            Some(updated) => remote = updated,
         }
     }
+
+    // Anything left that may have come from this hub is reported to the operator.
     let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_hold(element));
     if is_empty(&remote, may_be_ours) {
-        return gone();
+        return retracted();
     }
-    Ok(still_there(before, before.version, remote.count_living(may_be_ours)))
+    Ok(still_there(previous, previous.version, remote.count_living(may_be_ours)))
 }
 
 /// Hard-deletes retracted attributes that have proposals, because proposals repeat the value and survive a soft delete. If any were
@@ -131,10 +153,10 @@ pub(super) async fn remove_proposals(
     server: &MispServerClient,
     event: &ObjectUuid,
     remote: &RemoteCopy,
-    is_to_go: &(impl Fn(&ObjectUuid) -> bool + Sync),
+    must_remove: &(impl Fn(&ObjectUuid) -> bool + Sync),
 ) -> Result<Option<RemoteCopy>> {
     let quoted = remote.all_attributes().filter(|attribute| !attribute.proposals.is_empty());
-    let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(is_to_go).collect();
+    let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(must_remove).collect();
     for attribute in &quoted {
         server.refusal(server.delete_attribute(attribute).await).await?;
     }
@@ -142,9 +164,9 @@ pub(super) async fn remove_proposals(
 }
 
 /// Whether the title and all elements to be retracted are emptied.
-fn is_empty(remote: &RemoteCopy, is_to_go: &impl Fn(&ObjectUuid) -> bool) -> bool {
+fn is_empty(remote: &RemoteCopy, must_remove: &impl Fn(&ObjectUuid) -> bool) -> bool {
     remote.content_hash == hash_content(|name| (name == "info").then_some(DELETED))
-        && remote.count_living(is_to_go) == 0
+        && remote.count_living(must_remove) == 0
 }
 
 /// Whether to skip resending a deletion. Each attempt alerts the server's users, so it is repeated after 1, 2, 4, 8... rounds.

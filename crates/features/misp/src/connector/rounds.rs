@@ -50,14 +50,19 @@ impl MispConnector {
             // Pushing to a feed is a usage error, and must not affect the feed's health.
             return self.run_sync(direction, true).await;
         }
+
         let mut report = SyncReport::default();
         let command = async {
             report = self.run_sync(direction, true).await;
             report.outcome()?;
             // An idle push has not contacted the server, so it does not clear an earlier failure.
             let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
-            self.handle.failure().filter(|_| is_idle).map_or(Ok(()), |failure| Err(failure.into()))
+            match self.handle.failure() {
+                Some(failure) if is_idle => Err(failure.into()),
+                _ => Ok(()),
+            }
         };
+
         // The report has the error.
         let _ = self.handle.run_now(command).await;
         report
@@ -68,21 +73,28 @@ impl MispConnector {
         self.run_sync(direction, false).await
     }
 
+    /// Runs one scheduled round: a pull and then a push, as far as each is configured.
     async fn round(&self) -> Result<(), ConnectorFailure> {
-        let pulled = if self.config.pull { Some(self.scheduled_sync(SyncDirection::Pull).await) } else { None };
-        let outcome = pulled.as_ref().map_or(Ok(()), SyncReport::outcome);
-        if self.config.kind == MispSourceKind::Feed || pulled.as_ref().is_some_and(|run| run.retry_after.is_some()) {
-            return outcome;
+        let pull_report = if self.config.pull { Some(self.scheduled_sync(SyncDirection::Pull).await) } else { None };
+        let pull_result = pull_report.as_ref().map_or(Ok(()), SyncReport::outcome);
+        let must_pause = pull_report.as_ref().is_some_and(|report| report.retry_after.is_some());
+        if self.config.kind == MispSourceKind::Feed || must_pause {
+            return pull_result;
         }
+
         // The server's own events must be known before anything is pushed. Retractions are sent in any case.
-        let is_listed = outcome.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
+        let is_listed = pull_result.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
         let pushes = self.config.push && is_listed;
-        let run = self.scheduled_sync(if pushes { SyncDirection::Push } else { SyncDirection::Update }).await;
-        if outcome.is_err() || (!pushes && run.events.is_empty() && run.error.is_none()) {
+        let push_report = self.scheduled_sync(if pushes { SyncDirection::Push } else { SyncDirection::Update }).await;
+
+        let was_idle_update = !pushes && push_report.events.is_empty() && push_report.error.is_none();
+        if pull_result.is_err() || was_idle_update {
             // Keep the pull's report for `status`, because it is more informative than the push's.
-            *self.last.lock() = pulled;
+            *self.last.lock() = pull_report;
         }
-        outcome.map_err(|failure| failure.with_retry_after(run.retry_after)).and(run.outcome())?;
+        pull_result.map_err(|failure| failure.with_retry_after(push_report.retry_after))?;
+        push_report.outcome()?;
+
         if pushes && !self.config.pull {
             // Otherwise a server that is down would go unnoticed until there is something to push.
             let ping = async { MispServerClient::connect(&self.config)?.version().await };
@@ -101,18 +113,25 @@ impl MispConnector {
                 failed += u64::from(entry.failures > 0);
             }
         }
-        let name = &self.config.name;
-        let events = if failed == 1 { "event" } else { "events" };
-        let problem = Problem::hinted(
-            format!("{failed} {events} could not be transferred"),
-            format!("`cresset misp status {name}` says why"),
-        );
-        let overflow = Problem::hinted(
-            format!("no room for {} of the listed events: a connector tracks about 500,000", state.left_out),
-            "limit the events that the server lists for this connector, and fetch the others with a second connector",
-        );
+
+        let problem = if state.left_out > 0 {
+            Some(Problem::hinted(
+                format!("no room for {} of the listed events: a connector tracks about 500,000", state.left_out),
+                "limit the events that the server lists for this connector, and fetch the others with a second connector",
+            ))
+        } else if failed > 0 {
+            let name = &self.config.name;
+            let events = if failed == 1 { "event" } else { "events" };
+            Some(Problem::hinted(
+                format!("{failed} {events} could not be transferred"),
+                format!("`cresset misp status {name}` says why"),
+            ))
+        } else {
+            None
+        };
+
         self.handle.set_backlog(waiting + state.left_out as u64);
-        self.handle.set_problem(if state.left_out > 0 { Some(overflow) } else { (failed > 0).then_some(problem) });
+        self.handle.set_problem(problem);
     }
 }
 

@@ -53,14 +53,14 @@ pub(super) struct MispServerCapabilities {
     pub(super) version: String,
     /// Whether the key may push events of other organisations.
     #[serde(default, rename = "perm_sync")]
-    pub(super) takes_others: bool,
+    pub(super) can_sync: bool,
     #[serde(default, rename = "perm_sighting")]
-    pub(super) takes_sightings: bool,
+    pub(super) can_push_sightings: bool,
     #[serde(default, rename = "perm_galaxy_editor")]
-    pub(super) takes_clusters: bool,
+    pub(super) can_push_clusters: bool,
     /// Whether it may push notes, opinions and relationships.
     #[serde(default, rename = "perm_analyst_data")]
-    pub(super) takes_analyst_data: bool,
+    pub(super) can_push_analyst_data: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,17 +115,21 @@ impl MispServerClient {
             #[serde(rename = "Organisation")]
             organisation: Organisation,
         }
+
         #[derive(Deserialize)]
         struct Organisation {
             uuid: Option<String>,
             #[serde(default)]
             local: bool,
         }
+
         const WHAT: &str = "organisations/index";
         let response = self.get(WHAT, "organisations/index/scope:local", RESPONSE_BYTES_MAX).await?;
         let local = read_members(WHAT, &response, |_, Found { organisation }| {
-            let uuid = organisation.uuid.filter(|_| organisation.local)?;
-            ObjectUuid::parse_hyphenated(&uuid).ok()
+            if !organisation.local {
+                return None;
+            }
+            ObjectUuid::parse_hyphenated(&organisation.uuid?).ok()
         });
         Ok(local?.into_iter().collect())
     }
@@ -154,6 +158,7 @@ impl MispServerClient {
             #[serde(borrow, default)]
             timestamp: Option<&'a RawValue>,
         }
+
         let Some(body) = self.event(uuid).await? else { return Ok(false) };
         Ok(serde_json::from_slice::<EventWrapper<RemotePublishState<'_>>>(&body).is_ok_and(|EventWrapper { event }| {
             let is_unpublished = event.published.is_some_and(|flag| flag.get() == "false");
@@ -224,6 +229,7 @@ impl MispServerClient {
             #[serde(borrow, rename = "ShadowAttribute")]
             proposal: &'a RawValue,
         }
+
         const WHAT: &str = "shadow_attributes/index";
         let body = match self.get(WHAT, &format!("{WHAT}/{filter}"), RESPONSE_BYTES_MAX).await {
             Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(Vec::new()),
@@ -263,7 +269,7 @@ impl MispServerClient {
         match &error {
             ConnectorError::Refused { status: 401 | 408 | 413 | 429, .. } => Err(error),
             // A key that has just lost its sync permission gets 403, too.
-            ConnectorError::Refused { status: 403, .. } if !self.version().await?.takes_others => {
+            ConnectorError::Refused { status: 403, .. } if !self.version().await?.can_sync => {
                 Err(ConnectorError::NoSync)
             }
             ConnectorError::Refused { status: 400..=499, .. } => Ok(Some(reason(&error))),
@@ -272,8 +278,8 @@ impl MispServerClient {
     }
 
     pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>> {
-        let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [name(event)] });
-        self.post("sightings/restSearch", "sightings/restSearch/event", Some(&asked)).await
+        let query = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [name(event)] });
+        self.post("sightings/restSearch", "sightings/restSearch/event", Some(&query)).await
     }
 
     pub(super) async fn known_sightings(&self, event: &ObjectUuid, uuids: &[String]) -> Result<BTreeSet<ObjectUuid>> {
@@ -421,11 +427,13 @@ fn check_status(what: &'static str, response: OutboundResponse) -> Result<Outbou
     if response.status.is_success() {
         return Ok(response);
     }
+
     let refusal = Some(&response.body).filter(|body| body.len() <= TREE_BYTES_MAX);
     let refusal = refusal.and_then(|body| serde_json::from_slice::<ErrorBody<'_>>(body).ok()?.reason());
     let message = refusal.map_or_else(|| "no reason given".to_owned(), |reason| quote(&reason));
+
     let status = response.status.as_u16();
-    let retry_after = retry_after(&response.headers).filter(|_| matches!(status, 429 | 503));
+    let retry_after = if matches!(status, 429 | 503) { retry_after(&response.headers) } else { None };
     Err(ConnectorError::Refused { status, what, message, retry_after })
 }
 

@@ -28,8 +28,9 @@ pub(super) fn news<'b>(
     let known = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     known.filter_map(|(event, entry)| {
         let marks = entry.marks();
-        let told = shown.get(event)?.sightings;
-        (told != 0 && told != marks.told).then_some((*event, SyncProgress { told, ..marks }))
+        let pushed_sightings_digest = shown.get(event)?.sightings;
+        (pushed_sightings_digest != 0 && pushed_sightings_digest != marks.pushed_sightings_digest)
+            .then_some((*event, SyncProgress { pushed_sightings_digest, ..marks }))
     })
 }
 
@@ -38,19 +39,21 @@ pub(super) async fn push(
     connector: &MispConnector,
     server: &MispServerClient,
     state: &mut SyncState,
-    shown: &BTreeMap<ObjectUuid, EventFingerprint>,
+    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
-    let news = Vec::from_iter(news(state, shown));
+    let due = Vec::from_iter(news(state, visible));
     let mut failures = FailureCounter::default();
-    for (event, marks) in news {
-        let seen = connector.read(move |reader| {
-            let event = reader.event(EventName::Uuid(event))?;
-            event.map_or_else(|| Ok(Vec::new()), |event| reader.sightings_for_others(event.uuid()))
+
+    for (event, progress) in due {
+        let sightings = connector.read(move |reader| match reader.event(EventName::Uuid(event))? {
+            Some(event) => reader.sightings_for_others(event.uuid()),
+            None => Ok(Vec::new()),
         });
-        match push_event_sightings(server, &event, seen.await?).await {
-            Ok(new) => {
-                state.sightings += new;
-                state.mark_events(vec![(event, marks)])?;
+
+        match push_event_sightings(server, &event, sightings.await?).await {
+            Ok(count) => {
+                state.sightings += count;
+                state.mark_events(vec![(event, progress)])?;
                 failures.record_success();
             }
             Err(error) => failures.record_failure(error)?,
@@ -59,33 +62,41 @@ pub(super) async fn push(
     Ok(())
 }
 
+/// Pushes those sightings of one event that the server lacks, and returns their number.
 async fn push_event_sightings(
     server: &MispServerClient,
     event: &ObjectUuid,
-    seen: Vec<ServedSighting>,
+    sightings: Vec<ServedSighting>,
 ) -> Result<usize> {
-    let mut told = 0;
-    for seen in seen.chunks(BATCH_MAX) {
-        let uuids: Vec<String> = seen.iter().map(|seen| seen.sighting.uuid.hyphenated()).collect();
+    let mut pushed = 0;
+    for batch in sightings.chunks(BATCH_MAX) {
+        let uuids: Vec<String> = batch.iter().map(|served| served.sighting.uuid.hyphenated()).collect();
         let known = match server.known_sightings(event, &uuids).await {
             Ok(known) => known,
             // The event is gone there, or hidden from this key.
-            Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(told),
+            Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(pushed),
             Err(error) => return Err(error),
         };
-        let new = seen.iter().filter(|seen| !known.contains(&seen.sighting.uuid)).map(ServedSighting::for_server);
-        let new: Vec<Value> = new.collect();
-        if !new.is_empty() {
-            let count = new.len();
-            let response = server.push("sightings/bulkSaveSightings", Some(event), &new.into()).await;
-            if let Some(reason) = server.refusal(response).await? {
-                tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
-                return Ok(told);
-            }
-            told += count;
+
+        let missing: Vec<Value> = batch
+            .iter()
+            .filter(|served| !known.contains(&served.sighting.uuid))
+            .map(ServedSighting::for_server)
+            .collect();
+        if missing.is_empty() {
+            continue;
         }
+
+        let count = missing.len();
+        let response = server.push("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
+        if let Some(reason) = server.refusal(response).await? {
+            tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
+            return Ok(pushed);
+        }
+        pushed += count;
     }
-    Ok(told)
+
+    Ok(pushed)
 }
 
 /// Records the time of each event's last sighting, as the server's index has it.
@@ -101,20 +112,26 @@ pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) 
 /// Imports the server's sightings, as if it had pushed them.
 pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
-    let due = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
-    let due = due.map(|(event, entry)| (*event, entry.marks())).filter(|(_, marks)| marks.listed != marks.heard);
-    let due: Vec<(ObjectUuid, SyncProgress)> = due.collect();
+
+    // An event is due if the server's index shows another time for its last sighting than at the last pull.
+    let mut due = Vec::new();
+    for (event, entry) in state.entries() {
+        let progress = entry.marks();
+        if entry.outcome.is_on_both_sides() && progress.listed != progress.sightings_pulled_until {
+            due.push((*event, progress));
+        }
+    }
     if due.is_empty() {
         return Ok(());
     }
+
     let local_creators = source.local_creators(&connector.config).await?.unwrap_or_default();
     let mut failures = FailureCounter::default();
-    for (event, marks) in due {
-        let local_creators = &local_creators;
+    for (event, progress) in due {
         let now = connector.hub.now().0;
-        let response = server.sightings(&event).await.and_then(|response| read(event, &response, local_creators, now));
-        let seen = match response {
-            Ok(seen) => seen,
+        let response = server.sightings(&event).await.and_then(|body| read(event, &body, &local_creators, now));
+        let sightings = match response {
+            Ok(sightings) => sightings,
             // A retry would fail in the same way, and block other events.
             Err(
                 error @ (ConnectorError::Unreadable(_)
@@ -129,14 +146,15 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
                 continue;
             }
         };
-        if !seen.is_empty() {
+
+        if !sightings.is_empty() {
             let added = connector.read(move |reader| match reader.event(EventName::Uuid(event))? {
-                Some(event) => reader.import_sightings(&event, seen, SightingReporterScope::Local),
+                Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
                 None => Ok(0),
             });
             state.sightings += added.await?;
         }
-        state.mark_events(vec![(event, SyncProgress { heard: marks.listed, ..marks })])?;
+        state.mark_events(vec![(event, SyncProgress { sightings_pulled_until: progress.listed, ..progress })])?;
         failures.record_success();
     }
     Ok(())
@@ -154,29 +172,42 @@ fn read(
         #[serde(borrow)]
         response: Vec<WrappedSighting<'a>>,
     }
+
     #[derive(Deserialize)]
     struct WrappedSighting<'a> {
         #[serde(borrow, rename = "Sighting")]
         sighting: &'a RawValue,
     }
+
+    let unreadable = |_| ConnectorError::Unreadable("sightings/restSearch");
+    let response: Response<'_> = serde_json::from_slice(response).map_err(unreadable)?;
+
+    let local: Vec<&str> = response
+        .response
+        .iter()
+        .map(|wrapped| wrapped.sighting.get())
+        .filter(|sighting| is_local_or_anonymous(sighting, local_creators))
+        .collect();
+    // Without their wrappers, the sightings have the form in which a server pushes them.
+    pushed_sightings(event, format!("[{}]", local.join(",")).as_bytes(), now).map_err(unreadable)
+}
+
+/// Whether a sighting, given as JSON, names no reporter or one of `local_creators`.
+fn is_local_or_anonymous(sighting: &str, local_creators: &BTreeSet<ObjectUuid>) -> bool {
     #[derive(Deserialize)]
     struct SightingReporterField {
         #[serde(default, rename = "Organisation")]
         organisation: Option<Reporter>,
     }
+
     #[derive(Deserialize)]
     struct Reporter {
         uuid: Option<String>,
     }
-    let unreadable = |_| ConnectorError::Unreadable("sightings/restSearch");
-    let response: Response<'_> = serde_json::from_slice(response).map_err(unreadable)?;
-    let is_local = |line: &&WrappedSighting<'_>| {
-        let reported: Option<SightingReporterField> = serde_json::from_str(line.sighting.get()).ok();
-        let reporter = reported.and_then(|reported| reported.organisation?.uuid);
-        reporter.is_none_or(|uuid| ObjectUuid::parse_hyphenated(&uuid).is_ok_and(|uuid| local_creators.contains(&uuid)))
-    };
-    let lines: Vec<&str> = response.response.iter().filter(is_local).map(|line| line.sighting.get()).collect();
-    pushed_sightings(event, format!("[{}]", lines.join(",")).as_bytes(), now).map_err(unreadable)
+
+    let fields: Option<SightingReporterField> = serde_json::from_str(sighting).ok();
+    let Some(reporter) = fields.and_then(|fields| fields.organisation?.uuid) else { return true };
+    ObjectUuid::parse_hyphenated(&reporter).is_ok_and(|uuid| local_creators.contains(&uuid))
 }
 
 #[cfg(test)]

@@ -74,19 +74,19 @@ pub struct SyncProgress {
     pub view: u64,
     /// Digest of the sightings that were pushed.
     #[n(2)]
-    pub told: u64,
+    pub pushed_sightings_digest: u64,
     /// Time of the last sighting in the server's index.
     #[n(3)]
     pub listed: u64,
     /// Time up to which sightings were pulled.
     #[n(4)]
-    pub heard: u64,
+    pub sightings_pulled_until: u64,
     /// Whether this hub created the event on the server. If not, the server may have an unrelated event with the same UUID.
     #[cbor(n(5), skip_if = "Not::not")]
     pub was_added: bool,
     /// Failed attempts to update the server's copy. Events with the most failures are tried last.
     #[cbor(n(6), skip_if = "is_zero")]
-    pub missed: u32,
+    pub failed_updates: u32,
     /// Whether the server's copy was read back. Earlier releases trusted the server's response.
     #[cbor(n(7), skip_if = "Not::not")]
     pub is_verified: bool,
@@ -97,7 +97,7 @@ pub struct SyncProgress {
 
 impl SyncProgress {
     pub(super) fn missed_again(self) -> Self {
-        Self { missed: self.missed.saturating_add(1), ..self }
+        Self { failed_updates: self.failed_updates.saturating_add(1), ..self }
     }
 }
 
@@ -176,39 +176,41 @@ impl SyncState {
 
     /// Loads the state. A damaged shard starts empty.
     pub fn open(stored: KeyValueStore, server: &str) -> Result<Self, StoreError> {
-        let mark = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
-        let mut in_the_clear = BTreeSet::new();
-        let read = |shard: usize| {
-            let Some(bytes) = stored.get(&shard_name(shard))? else { return Ok(Shard::new()) };
-            let kept: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
+        let cursor = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
+
+        let mut shards = Vec::with_capacity(SHARDS);
+        let mut unencrypted_shards = BTreeSet::new();
+        for number in 0..SHARDS {
+            let Some(bytes) = stored.get(&shard_name(number))? else {
+                shards.push(Shard::new());
+                continue;
+            };
+            let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
                 tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
                 Vec::new()
             });
-            if kept.iter().any(|(_, entry)| !entry.detail.is_empty()) {
-                in_the_clear.insert(shard);
+            if entries.iter().any(|(_, entry)| !entry.detail.is_empty()) {
+                unencrypted_shards.insert(number);
             }
-            let mut events: Shard = kept.into_iter().collect();
-            let details = stored.encrypted().get(&shard_name(shard))?;
-            let details: Option<Vec<(ObjectUuid, String)>> =
-                details.and_then(|bytes| codec::decode(&bytes, SHARD_BYTES_MAX).ok());
-            for (event, detail) in details.unwrap_or_default() {
-                events.entry(event).and_modify(|entry| entry.detail = detail);
-            }
-            Ok(events)
-        };
-        let shards = (0..SHARDS).map(read).collect::<Result<_, StoreError>>()?;
+
+            let mut shard = Shard::from_iter(entries);
+            load_details(&stored, number, &mut shard)?;
+            shards.push(shard);
+        }
+
         let state = Self {
             stored,
             shards,
-            mark: mark.unwrap_or_default(),
+            mark: cursor.unwrap_or_default(),
             changed: BTreeSet::new(),
             sightings: 0,
             backlog: None,
             is_listed: false,
             left_out: 0,
         };
+
         // Earlier releases stored the details unencrypted, so rewrite those shards.
-        state.save(&in_the_clear)?;
+        state.save(&unencrypted_shards)?;
         Ok(state)
     }
 
@@ -239,6 +241,7 @@ impl SyncState {
                 left_out += 1;
                 continue;
             }
+
             entry.detail.truncate(entry.detail.floor_char_boundary(DETAIL_BYTES_MAX));
             entry.marks = entry
                 .marks
@@ -247,6 +250,7 @@ impl SyncState {
             touched.insert(number);
             self.changed.insert(event);
         }
+
         self.save(&touched)?;
         Ok(left_out)
     }
@@ -290,9 +294,9 @@ impl SyncState {
             let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
             let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
             self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
-            let kept: Vec<_> =
+            let entries: Vec<_> =
                 shard.iter().map(|(event, entry)| (event, SyncEntry { detail: String::new(), ..*entry })).collect();
-            self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
+            self.stored.set(&shard_name(*number), &codec::encode(&entries))?;
         }
         Ok(())
     }
@@ -325,6 +329,16 @@ impl SyncState {
     pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &SyncEntry)> {
         self.shards.iter().flatten()
     }
+}
+
+/// Fills in the details of a shard's entries, which are stored separately and encrypted.
+fn load_details(stored: &KeyValueStore, number: usize, shard: &mut Shard) -> Result<(), StoreError> {
+    let Some(bytes) = stored.encrypted().get(&shard_name(number))? else { return Ok(()) };
+    let details: Vec<(ObjectUuid, String)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_default();
+    for (event, detail) in details {
+        shard.entry(event).and_modify(|entry| entry.detail = detail);
+    }
+    Ok(())
 }
 
 fn shard_of(event: &ObjectUuid) -> usize {

@@ -40,25 +40,25 @@ pub(super) fn complete(
 ) -> UpdateSummary {
     let mut shown = BTreeSet::new();
     collect(event, &mut shown);
-    let mut work = UpdateBuilder { known, shown, deletion, removed: BTreeSet::new() };
-    let differs = work.compare(event, remote, UNLABELLED)
+    let mut builder = UpdateBuilder { known, shown, deletion, removed: BTreeSet::new() };
+    let differs = builder.compare(event, remote, UNLABELLED)
         || hash_fields(event) != remote.content_hash
         || lacks_tags(event, remote);
     // Otherwise the server rejects the update as not newer.
     save_after(event, remote.saved);
     unstamp_deleted_objects(event);
-    UpdateSummary { removed: work.removed, differs }
+    UpdateSummary { removed: builder.removed, differs }
 }
 
-/// Builds a version in which all elements that satisfy `is_to_go` are deleted.
+/// Builds a version in which all elements that satisfy `must_remove` are deleted.
 pub(super) fn emptied(
     event: &ObjectUuid,
     remote: &RemoteCopy,
-    is_to_go: &impl Fn(&ObjectUuid) -> bool,
+    must_remove: &impl Fn(&ObjectUuid) -> bool,
     deletion: DeletionMode,
 ) -> Value {
-    let gone = |tag: &String| json!({ "name": tag, "deleted": true });
-    let stated = [
+    let deleted_tag = |tag: &String| json!({ "name": tag, "deleted": true });
+    let event_fields = [
         ("uuid", portable_uuid(event).hyphenated().into()),
         ("info", DELETED.into()),
         ("timestamp", remote.saved.saturating_add(1).to_string().into()),
@@ -66,16 +66,22 @@ pub(super) fn emptied(
         ("published", true.into()),
         ("locked", true.into()),
         ("distribution", OWN_ORGANISATION.into()),
-        ("Tag", remote.tags.iter().map(gone).collect()),
+        ("Tag", remote.tags.iter().map(deleted_tag).collect()),
     ];
-    let mut fields = Fields::from_iter(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+    let mut fields = Fields::from_iter(event_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+
     for list in DELETABLE {
-        let is_living = |element: &&RemoteCopy| has_content(element, is_to_go) || element.count_living(is_to_go) > 0;
-        let living = remote.list(list).iter().filter(|element| element.uuid.as_ref().is_some_and(is_to_go));
-        let living = living.filter(is_living);
-        let living: Vec<Value> = living.map(|element| deleted(list, element, is_to_go, deletion).into()).collect();
-        fields.insert(list.to_owned(), living.into());
+        let mut deletions = Vec::<Value>::new();
+        for element in remote.list(list) {
+            let is_selected = element.uuid.as_ref().is_some_and(must_remove);
+            // An element that is already empty need not be sent again.
+            if is_selected && (has_content(element, must_remove) || element.count_living(must_remove) > 0) {
+                deletions.push(deleted(list, element, must_remove, deletion).into());
+            }
+        }
+        fields.insert(list.to_owned(), deletions.into());
     }
+
     unstamp_deleted_objects(&mut fields);
     json!({ "Event": fields })
 }
@@ -90,66 +96,94 @@ struct UpdateBuilder<'a> {
 
 impl UpdateBuilder<'_> {
     /// Adds retractions to an element and its children; returns whether the server's copy differs.
-    fn compare(&mut self, element: &mut Fields, remote: &RemoteCopy, around: EffectiveLabels) -> bool {
-        let strictness = around.within(tags(element));
-        let mut differs = drop_tags(element, remote, strictness, self.known);
+    fn compare(&mut self, element: &mut Fields, remote: &RemoteCopy, inherited: EffectiveLabels) -> bool {
+        let labels = inherited.within(tags(element));
+        let mut differs = drop_tags(element, remote, labels, self.known);
+
         // Notes can only be deleted by hand. Listing them here gets them reported as still there.
         let notes = remote.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
         let notes: Vec<ObjectUuid> = notes.filter(|note| self.is_to_go(note)).collect();
         self.removed.extend(notes);
         differs |= lacks_notes(element, remote);
+
         for list in DELETABLE {
             let members = remote.list(list);
             if !members.is_empty() || element.contains_key(list) {
-                differs |= self.compare_list(element, list, members, strictness);
+                differs |= self.compare_list(element, list, members, labels);
             }
         }
         differs
     }
 
+    /// Compares one list of an outgoing element, such as `Attribute`, with the server's. Changed members get a
+    /// later timestamp, and retractions are appended. Returns whether the server's list differs.
     fn compare_list(
         &mut self,
         element: &mut Fields,
         list: &str,
-        remote: &[RemoteCopy],
-        around: EffectiveLabels,
+        remote_members: &[RemoteCopy],
+        inherited: EffectiveLabels,
     ) -> bool {
         let members = element.entry(list).or_insert_with(|| Value::Array(Vec::new()));
         let Some(members) = members.as_array_mut() else { return false };
-        let places = members.iter().enumerate().filter_map(|(at, member)| Some((uuid_of(member)?, at)));
-        let places: HashMap<ObjectUuid, usize> = places.collect();
-        let mut found = 0;
+        let positions: HashMap<ObjectUuid, usize> =
+            members.iter().enumerate().filter_map(|(position, member)| Some((uuid_of(member)?, position))).collect();
+
+        let mut matched = 0;
         let mut differs = false;
-        for remote in remote {
+        for remote in remote_members {
             let Some(uuid) = remote.uuid else { continue };
-            let member = places.get(&uuid).and_then(|at| members.get_mut(*at)).and_then(Value::as_object_mut);
-            if let Some(member) = member {
-                found += 1;
-                let is_other = self.compare(member, remote, around)
-                    || differs_from_remote(member, remote)
-                    || (list == "Attribute" && !remote.is_deleted && lacks_tags(member, remote));
-                if is_other {
-                    if remote.has_file && member.get("value").is_some_and(|value| value == DELETED) {
-                        empty_file(member);
-                    }
-                    save_after(member, remote.saved);
-                }
-                differs |= is_other;
-            } else if self.is_to_go(&uuid) && has_content(remote, &|inside| self.is_to_go(inside)) {
+            let member = positions.get(&uuid).and_then(|position| members.get_mut(*position));
+
+            if let Some(Value::Object(member)) = member {
+                matched += 1;
+                differs |= self.reconcile_member(list, member, remote, inherited);
+            } else if self.is_to_go(&uuid) && has_content(remote, &|child| self.is_to_go(child)) {
                 // Retract even if the element is already deleted on the server, because a soft delete keeps the value.
-                members.push(deleted(list, remote, &|inside| self.is_to_go(inside), self.deletion).into());
-                let living =
-                    std::iter::once(remote).chain(remote.list("Attribute")).filter(|remote| !remote.is_deleted);
-                let living: Vec<_> =
-                    living.filter_map(|remote| remote.uuid).filter(|uuid| self.is_to_go(uuid)).collect();
-                self.removed.extend(living);
+                members.push(deleted(list, remote, &|child| self.is_to_go(child), self.deletion).into());
+                self.record_removal(remote);
                 differs = true;
             } else if !remote.is_deleted && self.known.has_gaps && !self.shown.contains(&uuid) {
                 // The element may come from an erased version or have been added on the server. Report it for a manual check.
                 self.removed.insert(uuid);
             }
         }
-        differs || found < places.len()
+
+        let has_new_members = matched < positions.len();
+        differs || has_new_members
+    }
+
+    /// Gives a member that both sides have a later timestamp if it has changed. Returns whether it has.
+    fn reconcile_member(
+        &mut self,
+        list: &str,
+        member: &mut Fields,
+        remote: &RemoteCopy,
+        inherited: EffectiveLabels,
+    ) -> bool {
+        let has_changed = self.compare(member, remote, inherited)
+            || differs_from_remote(member, remote)
+            || (list == "Attribute" && !remote.is_deleted && lacks_tags(member, remote));
+
+        if has_changed {
+            if remote.has_file && member.get("value").is_some_and(|value| value == DELETED) {
+                empty_file(member);
+            }
+            save_after(member, remote.saved);
+        }
+        has_changed
+    }
+
+    /// Records a retracted element and its attributes, so that their deletion can be verified.
+    fn record_removal(&mut self, remote: &RemoteCopy) {
+        for element in std::iter::once(remote).chain(remote.list("Attribute")) {
+            if !element.is_deleted
+                && let Some(uuid) = element.uuid
+                && self.is_to_go(&uuid)
+            {
+                self.removed.insert(uuid);
+            }
+        }
     }
 
     fn is_to_go(&self, element: &ObjectUuid) -> bool {
@@ -158,8 +192,8 @@ impl UpdateBuilder<'_> {
 }
 
 /// Whether an element, or one of its attributes to be retracted, still has content.
-fn has_content(remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool) -> bool {
-    let is_left = |inside: &RemoteCopy| !inside.is_emptied && inside.uuid.as_ref().is_some_and(is_to_go);
+fn has_content(remote: &RemoteCopy, must_remove: &dyn Fn(&ObjectUuid) -> bool) -> bool {
+    let is_left = |attribute: &RemoteCopy| !attribute.is_emptied && attribute.uuid.as_ref().is_some_and(must_remove);
     !remote.is_emptied || remote.list("Attribute").iter().any(is_left)
 }
 
@@ -186,7 +220,12 @@ fn differs_from_remote(element: &Fields, remote: &RemoteCopy) -> bool {
 }
 
 /// The retraction of an element and its attributes.
-fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool, deletion: DeletionMode) -> Fields {
+fn deleted(
+    list: &str,
+    remote: &RemoteCopy,
+    must_remove: &dyn Fn(&ObjectUuid) -> bool,
+    deletion: DeletionMode,
+) -> Fields {
     let mut element = match deletion {
         DeletionMode::Emptied => nothing_said(list),
         DeletionMode::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
@@ -194,13 +233,16 @@ fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bo
     if remote.has_file && deletion == DeletionMode::Emptied {
         empty_file(&mut element);
     }
+
     element.insert("uuid".into(), remote.uuid.map(|uuid| uuid.hyphenated()).into());
     element.insert("distribution".into(), OWN_ORGANISATION.into());
     element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());
-    let inside = remote.list("Attribute").iter().filter(|remote| remote.uuid.as_ref().is_some_and(is_to_go));
-    let inside: Vec<Value> = inside.map(|remote| deleted("Attribute", remote, is_to_go, deletion).into()).collect();
-    if !inside.is_empty() {
-        element.insert("Attribute".into(), inside.into());
+
+    let attributes = remote.list("Attribute").iter().filter(|remote| remote.uuid.as_ref().is_some_and(must_remove));
+    let attributes: Vec<Value> =
+        attributes.map(|remote| deleted("Attribute", remote, must_remove, deletion).into()).collect();
+    if !attributes.is_empty() {
+        element.insert("Attribute".into(), attributes.into());
     }
     element
 }
@@ -235,15 +277,16 @@ fn tags(element: &Fields) -> impl Iterator<Item = &str> {
 fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: EffectiveLabels, known: &KnownElements) -> bool {
     let was_pushed = |tag: &str| remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
     let is_current = |tag: &str| tags(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
-    let is_to_go = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
-    let gone: Vec<Value> =
-        remote.tags.iter().filter(is_to_go).map(|tag| json!({ "name": tag, "deleted": true })).collect();
-    if gone.is_empty() {
+    let must_remove = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
+    let deletions: Vec<Value> =
+        remote.tags.iter().filter(must_remove).map(|tag| json!({ "name": tag, "deleted": true })).collect();
+    if deletions.is_empty() {
         return false;
     }
+
     match element.entry("Tag").or_insert_with(|| Value::Array(Vec::new())) {
-        Value::Array(tags) => tags.extend(gone),
-        other => *other = gone.into(),
+        Value::Array(tags) => tags.extend(deletions),
+        other => *other = deletions.into(),
     }
     true
 }

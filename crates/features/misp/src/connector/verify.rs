@@ -41,19 +41,18 @@ impl MissingOnServer {
         [tag, elements].into_iter().flatten().reduce(|tag, elements| format!("{tag}; {elements}"))
     }
 
+    /// Records the tags and descendants of `pushed` that its copy on the server lacks.
     fn compare(&mut self, pushed: &RemoteCopy, remote: &RemoteCopy, has_tags: bool) {
+        // Only one missing tag is reported. A TLP or PAP label matters most, so it replaces any other.
         for tag in pushed.tags.iter().filter(|tag| has_tags && !remote.has_tag(tag)) {
             if self.tag.as_ref().is_none_or(|known| !is_label(known) && is_label(tag)) {
                 self.tag = Some(tag.clone());
             }
         }
-        for (pushed, remote) in [(&pushed.references, &remote.references), (&pushed.notes, &remote.notes)] {
-            let stored: HashSet<_> = remote.iter().map(|element| element.uuid).collect();
-            let is_missing = |element: &&RemoteCopy| {
-                !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid)
-            };
-            pushed.iter().filter(is_missing).for_each(|element| self.add_element(element));
-        }
+
+        self.add_absent_elements(&pushed.references, &remote.references);
+        self.add_absent_elements(&pushed.notes, &remote.notes);
+
         for list in DELETABLE {
             let stored: HashMap<_, _> = remote.list(list).iter().map(|element| (element.uuid, element)).collect();
             for element in pushed.list(list).iter().filter(|element| !element.is_deleted) {
@@ -64,6 +63,16 @@ impl MissingOnServer {
                     Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),
                     _ => self.add_element(element),
                 }
+            }
+        }
+    }
+
+    /// Records the undeleted elements of `pushed` whose UUID is not in `remote`.
+    fn add_absent_elements(&mut self, pushed: &[RemoteCopy], remote: &[RemoteCopy]) {
+        let stored: HashSet<_> = remote.iter().map(|element| element.uuid).collect();
+        for element in pushed {
+            if !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid) {
+                self.add_element(element);
             }
         }
     }
