@@ -54,26 +54,27 @@ pub struct MispArguments {
 
 /// Runs `cresset misp`.
 pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> CommandResult {
-    let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
+    let route = |server: &MispArguments, action: &str| format!("/v1/misp/{}{action}", percent_encode(&server.name));
+
     match command {
         MispCommand::List => output.finish(&client.get("/v1/misp")?, |list: &ConnectorList| servers(&list.servers)),
-        MispCommand::Status(server) => output.finish(&client.get(&order(server, ""))?, status),
+        MispCommand::Status(server) => output.finish(&client.get(&route(server, ""))?, status),
         MispCommand::Test(server) => {
-            let answer: ConnectionTest = client.post(&order(server, "/test"), &())?;
-            output.print(&answer, tested);
-            Ok(if answer.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
+            let response: ConnectionTest = client.post(&route(server, "/test"), &())?;
+            output.print(&response, tested);
+            Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
         MispCommand::Pull(server) | MispCommand::Push(server) => {
-            let what = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
-            let answer: SyncReport = client.post(&order(server, what), &())?;
-            output.print(&answer, exchange);
-            Ok(if answer.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
+            let action = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
+            let response: SyncReport = client.post(&route(server, action), &())?;
+            output.print(&response, exchange);
+            Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
         MispCommand::Withdraw { server, event } => {
-            let order = order(server, &format!("/withdraw/{}", percent_encode(event)));
-            let answer: PublishResponse = client.post(&order, &())?;
-            output.print(&answer, publish::text);
-            Ok(exit_code(&answer))
+            let path = route(server, &format!("/withdraw/{}", percent_encode(event)));
+            let response: PublishResponse = client.post(&path, &())?;
+            output.print(&response, publish::text);
+            Ok(exit_code(&response))
         }
     }
 }
@@ -82,6 +83,7 @@ fn servers(servers: &[ConnectorInfo]) -> String {
     if servers.is_empty() {
         return "No MISP server is configured. Add a [[misp]] section to the configuration.\n".to_owned();
     }
+
     let mut table = Table::headed(0, &["name", "events", "every", "address"]);
     for server in servers {
         let events = match (server.pull, server.push) {

@@ -25,14 +25,15 @@ pub struct ServerCopy {
     pub detail: String,
 }
 
-/// The servers that got an object before it was withdrawn.
+/// Lists the servers that got an object before it was withdrawn, with the state of each copy.
 pub(crate) fn of(
     events: &MispEventService,
     connectors: &MispConnectorSet,
     object: &ObjectUuid,
 ) -> Result<Vec<ServerCopy>, StoreError> {
-    let withdrawn = events.withdrawals.cases_of(object)?.into_iter().filter_map(|case| case.object);
-    let Some(withdrawn) = withdrawn.map(|copy| copy.version).max() else { return Ok(Vec::new()) };
+    let withdrawn_versions = events.withdrawals.cases_of(object)?.into_iter().filter_map(|case| case.object);
+    let Some(withdrawn) = withdrawn_versions.map(|object| object.version).max() else { return Ok(Vec::new()) };
+
     let copy = |server: &str, state: &str, detail: &str| ServerCopy {
         object: object.hyphenated(),
         server: server.to_owned(),
@@ -40,14 +41,19 @@ pub(crate) fn of(
         detail: detail.to_owned(),
     };
     let mut copies = Vec::new();
+
+    // Servers that pull: a later version has replaced the withdrawn content.
     for (account, version) in events.holders(object)? {
         copies.push(match version > withdrawn {
             true => copy(&account, "emptied", AFTER_PULL),
             false => copy(&account, "pending", &format!("the server's next pull empties the event; {AFTER_PULL}")),
         });
     }
+
+    // Servers that a connector pushes to.
     for connector in connectors.all() {
-        let (name, Some(entry)) = (connector.name(), connector.pushed_entry(object)?) else { continue };
+        let Some(entry) = connector.pushed_entry(object)? else { continue };
+        let name = connector.name();
         copies.push(match entry.outcome {
             SyncOutcome::StillThere => copy(name, "still-there", &format!("`cresset misp status {name}` says why")),
             SyncOutcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
@@ -57,5 +63,6 @@ pub(crate) fn of(
             _ => copy(name, "pending", &format!("`cresset misp push {name}` retracts it now")),
         });
     }
+
     Ok(copies)
 }

@@ -10,32 +10,42 @@ use cresset_hub::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 use cresset_interop::misp::server::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::contributions::ContributionEntry;
+use crate::contributions::{ContributionEntry, Contributions};
 use crate::local_tags::LocalTagsError;
 use crate::reader::MispEventService;
 
+/// Removes this gateway's data about withdrawn or erased versions: drafts, pushed clusters, annotations and local
+/// tags.
 pub(crate) fn clear(
     events: &MispEventService,
     storage: &GatewayStorage,
     removals: &[RemovedVersion],
 ) -> Result<(), ServiceError> {
-    let mut gone = BTreeSet::new();
+    let mut destroyed_events = BTreeSet::new();
     for removal in removals {
         let class = events.withdrawals.class_of(&removal.uuid)?;
+
         // Discard drafts immediately, or they would keep serving the withdrawn content until the erasure.
-        let is_doomed = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
+        let awaits_erasure = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
             && removal.origin == events.hub.id()
             && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
-        if removal.is_erased || is_doomed {
+        if removal.is_erased || awaits_erasure {
             for entry in events.contributions.discard_copies(removal)? {
                 events.clusters.forget_all(&entry.contribution.organisation);
             }
         }
-        if removal.is_erased && removal.live_since.is_none() && gone.insert(removal.uuid) {
-            class.map_or(Ok(()), |class| withdraw_annotations(events, &removal.uuid, class))?;
+
+        // Annotations and local tags go only once no version of the event is left.
+        let is_destroyed = removal.is_erased && removal.live_since.is_none();
+        if is_destroyed
+            && destroyed_events.insert(removal.uuid)
+            && let Some(class) = class
+        {
+            withdraw_annotations(events, &removal.uuid, class)?;
         }
     }
-    events.local_tags.remove_events(&gone).map_err(not_saved)?;
+
+    events.local_tags.remove_events(&destroyed_events).map_err(not_saved)?;
     if removals.iter().any(|removal| removal.is_erased) {
         storage.purge()?;
     }
@@ -46,64 +56,88 @@ pub(crate) fn clear(
 fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
     let contributions = &events.contributions;
     let hub = ObjectUuid(events.hub.id().0);
+
     for entry in contributions.queue.about_annotations(event)? {
         let uuid = entry.contribution.event;
-        if uuid != annotation_event_uuid(event, &hub, &entry.contribution.organisation)
-            || events.withdrawals.legal_hold(&uuid)?.is_some()
-        {
+        let organisation = &entry.contribution.organisation;
+        // The lookup can return false positives.
+        let annotates_event = uuid == annotation_event_uuid(event, &hub, organisation);
+        if !annotates_event || events.withdrawals.legal_hold(&uuid)?.is_some() {
             continue;
         }
-        if entry.contribution.published.is_some()
+
+        let is_published_by_author = entry.contribution.published.is_some()
             && contributions.is_taken(&uuid)?
-            && !contributions.is_of_others(&uuid, &entry.contribution.organisation)?
-        {
+            && !contributions.is_of_others(&uuid, organisation)?;
+        if is_published_by_author {
             let reason = format!("it annotates {}, which was destroyed", event.hyphenated());
             events.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "erasure".to_owned() })?;
             events.withdrawals.confirm(DestructionScope::Object(uuid))?;
         }
+
         contributions.discard_where(&uuid, |_| true)?;
     }
     Ok(())
 }
 
-/// Visits the drafts, local tags and pushed clusters that contain the searched value.
+/// Visits the drafts, local tags and pushed clusters that contain the searched value, and erases those for which
+/// `visit` returns `true`.
 pub(crate) fn search(
     events: &MispEventService,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let contributions = &events.contributions;
-    for entry in contributions.queue.list(|_| true)? {
-        let ContributionEntry { number, contribution } = &entry;
-        let (document, is_complete) =
-            if contribution.bytes > 0 { contributions.readable_document(&entry)? } else { (None, true) };
-        let document = document.filter(|document| needle.is_in_document(document));
-        if document.is_none() && !needle.is_in(&contribution.title) {
-            continue;
-        }
-        // A draft of a published event is discarded whole, together with the published version.
-        let document = document.filter(|_| is_complete && contribution.published.is_none());
-        let rest = document.and_then(|document| rest_of(&contributions.publisher, None, &document, needle));
-        let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
-        if !visit(item.keeping_rest(rest.is_some()))? {
-            continue;
-        }
-        match rest {
-            Some(rest) => contributions.replace_document(&entry, rest)?,
-            None => drop(contributions.discard_where(&contribution.event, |current| current.number == *number)?),
-        }
+    for entry in events.contributions.queue.list(|_| true)? {
+        search_contribution(&events.contributions, &entry, needle, visit)?;
     }
+
     for (organisation, event, tag) in events.local_tags.all().into_iter().filter(|(.., tag)| needle.is_in(tag)) {
         if visit(SubjectDataItem::new("local tag of organisation", organisation.hyphenated(), Some(&event)))? {
             events.local_tags.remove(organisation, event, &tag).map_err(not_saved)?;
         }
     }
+
     for organisation in events.clusters.holders(|cluster| needle.is_in_document(cluster.to_json().as_bytes())) {
         if visit(SubjectDataItem::new("pushed cluster of organisation", organisation.hyphenated(), None))? {
             events.clusters.forget_all(&organisation);
         }
     }
     Ok(())
+}
+
+/// Visits a contribution if its title or document contains the searched value. Erases the value if `visit` returns
+/// `true`.
+fn search_contribution(
+    contributions: &Contributions,
+    entry: &ContributionEntry,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
+    let ContributionEntry { number, contribution } = entry;
+    let (document, is_complete) =
+        if contribution.bytes > 0 { contributions.readable_document(entry)? } else { (None, true) };
+    let matching_document = document.filter(|document| needle.is_in_document(document));
+    if matching_document.is_none() && !needle.is_in(&contribution.title) {
+        return Ok(());
+    }
+
+    // A draft of a published event is discarded whole, together with the published version.
+    let can_redact = is_complete && contribution.published.is_none();
+    let redacted = match matching_document {
+        Some(document) if can_redact => rest_of(&contributions.publisher, None, &document, needle),
+        _ => None,
+    };
+
+    let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
+    let should_erase = visit(item.keeping_rest(redacted.is_some()))?;
+    if !should_erase {
+        return Ok(());
+    }
+
+    match redacted {
+        Some(document) => contributions.replace_document(entry, document),
+        None => contributions.discard_where(&contribution.event, |current| current.number == *number).map(drop),
+    }
 }
 
 fn not_saved(error: LocalTagsError) -> ServiceError {

@@ -58,15 +58,21 @@ impl MispGateway {
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, MispOpenError> {
         let events = Arc::new(MispEventService::new(context, contributions.clone(), LocalTags::open(directory)?));
+        let taxonomies = match taxonomies {
+            Some(path) => taxonomies::read(path)?,
+            None => Vec::new(),
+        };
+
         let api = Arc::new(ApiState {
             hub: context.hub.clone(),
             publisher: context.publisher.clone(),
             events,
             contributions,
-            taxonomies: taxonomies.map(taxonomies::read).transpose()?.unwrap_or_default(),
+            taxonomies,
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
             arriving: KeyedSemaphore::new(1),
         });
+
         let connectors =
             MispConnectorSet::new(connectors.into_iter().map(|config| MispConnector::new(config, context, &api)));
         let follower = context.access.follower("misp");

@@ -75,7 +75,9 @@ impl NumericIds {
     /// Registers UUIDs, and returns whether that worked. Reads go on when the store cannot be written, for example on a full disk.
     pub(crate) fn register(&self, uuids: &[ObjectUuid]) -> bool {
         let claimed = self.registry.claim(uuids, candidate_number).map(|displaced| self.numbering.extend(displaced));
-        if let Some(error) = claimed.as_ref().err().filter(|_| !self.registry.is_read_only()) {
+        if let Err(error) = &claimed
+            && !self.registry.is_read_only()
+        {
             tracing::warn!(%error, "cannot store numeric ids: clients have to use UUIDs for this event");
         }
         claimed.is_ok()

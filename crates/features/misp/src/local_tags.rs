@@ -50,6 +50,7 @@ impl LocalTags {
             Err(DataDirError::Missing { .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
+
         let mut tags = BTreeMap::<ObjectUuid, Arc<OrganisationTags>>::new();
         for (organisation, event, own) in rows {
             Arc::make_mut(tags.entry(organisation).or_default()).insert(event, own);
@@ -114,28 +115,33 @@ impl LocalTags {
         Ok(())
     }
 
-    /// Writes the file first, so that no change takes effect without being durable.
+    /// Applies `change` to a copy of one organisation's tags, checks the size limits, and saves the result.
     fn change<T>(
         &self,
         organisation: ObjectUuid,
         change: impl FnOnce(&mut OrganisationTags) -> Result<T, LocalTagsError>,
     ) -> Result<T, LocalTagsError> {
         let _guard = self.write_lock.lock();
-        let mut all = self.tags.read().clone();
-        let own = Arc::make_mut(all.entry(organisation).or_default());
-        let outcome = change(own)?;
-        if own.is_empty() {
-            all.remove(&organisation);
-        } else if codec::encode(&rows(&organisation, own).collect::<Vec<LocalTagRow>>()).len() > OWN_BYTES_MAX {
+        let mut all_tags = self.tags.read().clone();
+        let tags = Arc::make_mut(all_tags.entry(organisation).or_default());
+        let outcome = change(tags)?;
+
+        if tags.is_empty() {
+            all_tags.remove(&organisation);
+        } else if codec::encode(&rows(&organisation, tags).collect::<Vec<LocalTagRow>>()).len() > OWN_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
         }
-        let bytes = codec::encode(&all.iter().flat_map(|(of, own)| rows(of, own)).collect::<Vec<LocalTagRow>>());
+
+        let bytes =
+            codec::encode(&all_tags.iter().flat_map(|(owner, tags)| rows(owner, tags)).collect::<Vec<LocalTagRow>>());
         // A larger file could not be read at the next start.
         if bytes.len() > FILE_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
         }
+
+        // Write the file first, so that no change takes effect without being durable.
         self.folder.write(FILE, &bytes)?;
-        *self.tags.write() = all;
+        *self.tags.write() = all_tags;
         Ok(outcome)
     }
 }

@@ -34,10 +34,12 @@ impl PushedClusters {
         if cache.by_tag.get(&cluster.tag).is_some_and(|(_, known)| known.version >= cluster.version) {
             return false;
         }
+
         cache.remove(&cluster.tag);
         cache.bytes += cluster.bytes;
         cache.order.push_back(cluster.tag.clone());
         cache.by_tag.insert(cluster.tag.clone(), (account.id, cluster));
+
         while cache.bytes > ORGANISATION_BYTES_MAX
             && let Some(oldest) = cache.order.pop_front()
         {

@@ -29,6 +29,7 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
         if !path.is_file() {
             continue;
         }
+
         let text = read_file(&path).map_err(|source| TaxonomyError { path: path.clone(), source })?;
         match Taxonomy::read(&text) {
             Ok(taxonomy) => taxonomies.push(taxonomy),
@@ -38,6 +39,7 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
             return Err(unusable(io::Error::other(format!("more than {TAXONOMIES_MAX} taxonomies"))));
         }
     }
+
     taxonomies.sort_by(|one, other| one.namespace().cmp(other.namespace()));
     Ok(taxonomies)
 }

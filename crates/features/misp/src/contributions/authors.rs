@@ -29,11 +29,15 @@ impl Contributions {
             let hasher = RandomState::new();
             let before = self.restricted_units(&before.document(), &hasher);
             let after = self.restricted_units(after, &hasher);
-            if !after.zip(before).is_some_and(|(after, before)| after.is_subset(&before)) {
-                authors.clear();
+            match (before, after) {
+                (Some(before), Some(after)) if after.is_subset(&before) => {}
+                _ => authors.clear(),
             }
         }
-        authors.extend(saw_all.then_some(editor));
+
+        if saw_all {
+            authors.push(editor);
+        }
         authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
     }
 

@@ -66,21 +66,26 @@ impl Contributions {
     /// The unfiltered document of an entry; `None` if it has none, or if any part of it is destroyed or lost.
     pub(crate) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
         let (document, is_complete) = self.readable_document(entry)?;
-        Ok(document.filter(|_| is_complete))
+        Ok(if is_complete { document } else { None })
     }
 
     /// As much of an entry's document as can be read, and whether that is all of it.
     pub(crate) fn readable_document(&self, entry: &ContributionEntry) -> Result<(Option<Vec<u8>>, bool), StoreError> {
         let Some(layout) = &entry.contribution.layout else { return Ok((self.queue.document(entry)?, true)) };
         let head = self.queue.decoded::<DraftHead>(entry.number.0)?;
-        let base = self.base(entry, layout)?.map_or(Ok(None), |base| base.open())?;
+        let base = match self.base(entry, layout)? {
+            Some(base) => base.open()?,
+            None => None,
+        };
         let mut is_complete = head.is_some() && base.is_some() == layout.base.is_some();
+
         let mut elements = Vec::new();
         for (_, number) in &layout.chunks {
             let chunk = self.queue.decoded::<Vec<DraftElement>>(*number)?;
             is_complete &= chunk.is_some();
             elements.extend(chunk.into_iter().flatten());
         }
+
         let mut head = head.unwrap_or_else(DraftHead::empty);
         elements.append(&mut head.recent);
         Ok((assemble(&head, base, &elements, &[]), is_complete))
@@ -107,7 +112,8 @@ impl Contributions {
         Ok(true)
     }
 
-    /// A part with at least the elements that have any of the terms. `None` if the draft must be read whole.
+    /// Loads a part of a draft, with at least the elements that have any of the terms. Returns `None` if the draft
+    /// must be read whole.
     pub(crate) fn part(
         &self,
         entry: &ContributionEntry,
@@ -119,19 +125,28 @@ impl Contributions {
         }
         let Some(positions) = self.positions(entry, terms)? else { return Ok(None) };
         let Some(mut head) = self.queue.decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
+
+        // The newest elements are in the head. Older ones are in chunks, of which only the relevant ones are read.
         let chunked_below = head.recent.first().map_or(NO_POSITION, |first| first.position);
         let chunks: BTreeSet<u64> =
             positions.range(..chunked_below).filter_map(|position| layout.chunk_of(*position)).collect();
+
         let is_selected = |element: &DraftElement| positions.contains(&element.position);
         let mut elements = Vec::from_iter(take(&mut head.recent).into_iter().filter(is_selected));
         for number in chunks {
             let Some(chunk) = self.queue.decoded::<Vec<DraftElement>>(number)? else { return Ok(None) };
             elements.extend(chunk.into_iter().filter(is_selected));
         }
-        let base = self.base(entry, layout)?.map_or(Ok(None), |base| base.open_part(terms))?;
+
+        // A draft may only add to a published version, whose matching elements then belong to the part too.
+        let base = match self.base(entry, layout)? {
+            Some(base) => base.open_part(terms)?,
+            None => None,
+        };
         if base.is_some() != layout.base.is_some() {
             return Ok(None);
         }
+
         Ok(assemble(&head, base, &elements, &[]).and_then(|document| self.mark_part(&head, &document)))
     }
 
@@ -176,6 +191,7 @@ pub(super) fn assemble(
     let mut members = Vec::from_iter(own.into_iter().map(DraftElement::as_member));
     members.extend_from_slice(new);
     let Some(view) = base else { return join_event(&head.outline, head.version, &members).ok() };
+
     let rebuilt = PackedEvent::of_view(&view).ok()?;
     drop(view);
     let document = rebuilt.document();

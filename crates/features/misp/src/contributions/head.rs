@@ -73,6 +73,7 @@ impl DraftHead {
         let mut head = Self { outline: event.outline, profile: codec::encode(profile), ..Self::default() };
         let mut context = head.index(&event.members, &units, Some(NO_POSITION));
         drop(units);
+
         let mut seen = HashSet::new();
         context.extend(event.members.iter().filter_map(|member| member.uuid).filter(|uuid| !seen.insert(*uuid)));
         let chunks = head.push(&event.members, &context);
@@ -97,21 +98,33 @@ impl DraftHead {
         is_plain.then(|| self.push(members, &restricted))
     }
 
-    /// Indexes the units of new members, and other units only if `otherwise` gives them a position. Returns the restricted members.
-    fn index(&mut self, members: &[EventMember<'_>], units: &Units, otherwise: Option<u32>) -> HashSet<ObjectUuid> {
+    /// Indexes the units of new members, and other units only if `default_position` gives them a position. Returns the restricted members.
+    fn index(
+        &mut self,
+        members: &[EventMember<'_>],
+        units: &Units,
+        default_position: Option<u32>,
+    ) -> HashSet<ObjectUuid> {
         let numbered = members.iter().zip(self.next..);
         let positions: HashMap<ObjectUuid, u32> =
             numbered.filter_map(|(member, position)| Some((member.uuid?, position))).collect();
         let unrestricted = units.first().map(|container| DraftProfile::unrestricted_markings(&container.marking));
+
         let mut terms = DraftTermCollector::default();
         let mut restricted = HashSet::new();
         for unit in units.iter() {
             let member = member_of(&unit);
-            let Some(position) = member.and_then(|uuid| positions.get(&uuid).copied()).or(otherwise) else { continue };
+            let Some(position) = member.and_then(|uuid| positions.get(&uuid).copied()).or(default_position) else {
+                continue;
+            };
             terms.add(&unit, position);
             self.fields += unit.attributes.len() as u64;
-            restricted.extend(member.filter(|_| unrestricted.as_ref().is_none_or(|all| !all.contains(&unit.marking))));
+            let is_unrestricted = unrestricted.as_ref().is_some_and(|markings| markings.contains(&unit.marking));
+            if !is_unrestricted {
+                restricted.extend(member);
+            }
         }
+
         self.terms.merge(&terms.finish());
         restricted
     }
@@ -124,10 +137,12 @@ impl DraftHead {
             let is_object = member.list == ElementList::Objects;
             let element = DraftElement { position: self.next, is_object, text: member.text.to_owned() };
             self.next += 1;
+
             if member.names_target || member.uuid.is_none_or(|uuid| context.contains(&uuid)) {
                 self.context.push(element);
                 continue;
             }
+
             self.recent.push(element);
             bytes += member.text.len();
             if bytes >= CHUNK_BYTES {

@@ -57,11 +57,14 @@ impl Contributions {
             _ => published.filter(|published| *published >= version),
         };
         let Some(awaited) = awaited else { return Ok(Some(entry)) };
+
         let versions = self.publisher.known_versions(&event)?;
         if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
             let closed = Contribution { version: awaited, ..entry.contribution.clone() };
             return self.queue.close_if_unchanged(&entry, closed);
         }
+
+        // Neither published nor on hold any more: the hold was cancelled.
         if *state == ContributionStatus::OnHold
             && !self.holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version)))
         {

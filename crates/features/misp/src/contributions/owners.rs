@@ -58,11 +58,12 @@ impl Contributions {
 
     /// Migrates event owners from this queue, where releases up to 0.2.0 stored them, to the register.
     pub fn register_owners(&self, storage: &GatewayStorage) -> Result<(), ServiceError> {
-        let marks = storage.key_values(Dataset::MispConnectors);
-        if marks.get(REGISTERED)?.is_some() {
+        let flags = storage.key_values(Dataset::MispConnectors);
+        if flags.get(REGISTERED)?.is_some() {
             return Ok(());
         }
-        for entry in self.queue.list(|one| one.published.is_some())? {
+
+        for entry in self.queue.list(|contribution| contribution.published.is_some())? {
             let Contribution { event, organisation, published, state, .. } = entry.contribution;
             let known = self.publisher.known_versions(&event)?;
             let is_on_hold = state == ContributionStatus::OnHold;
@@ -73,6 +74,7 @@ impl Contributions {
                 self.publisher.claim(&claim_of(event, organisation, published))?;
             }
         }
-        Ok(marks.set(REGISTERED, &[1])?)
+
+        Ok(flags.set(REGISTERED, &[1])?)
     }
 }

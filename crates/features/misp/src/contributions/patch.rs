@@ -44,16 +44,26 @@ impl Contributions {
         version: ObjectVersion,
     ) -> Result<Option<DraftPatch>> {
         let Some((layout, mut head)) = self.patch_target(entry)? else { return Ok(None) };
+
         let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
-        if self.may_match_in(entry, &layout, &[uuids])?
-            || duplicate.map_or(Ok(false), |groups| self.may_match_in(entry, &layout, groups))?
+        if self.may_match_in(entry, &layout, &[uuids])? {
+            return Ok(None);
+        }
+        if let Some(groups) = duplicate
+            && self.may_match_in(entry, &layout, groups)?
         {
             return Ok(None);
         }
-        let base = self.base(entry, &layout)?.map_or(Ok(None), |base| base.open_part(&[]))?;
+
+        // Of the published version, only what every part contains is needed, so search it for no terms.
+        let base = match self.base(entry, &layout)? {
+            Some(base) => base.open_part(&[])?,
+            None => None,
+        };
         if base.is_some() != layout.base.is_some() {
             return Ok(None);
         }
+
         head.version = Some(version);
         Ok(self.mark_addition(layout, head, base, addition))
     }
@@ -76,6 +86,7 @@ impl Contributions {
         if entry.contribution.state != ContributionStatus::Published {
             return Ok(None);
         }
+
         let layout = DraftLayout { base: self.published_version(entry)?, ..DraftLayout::default() };
         let Some(base) = self.base(entry, &layout)? else { return Ok(None) };
         // A reference may already name a new element as the target of an attack.
@@ -85,6 +96,8 @@ impl Contributions {
         Ok(base.profile()?.map(|profile| (layout, DraftHead::of_base(base.units(), &profile))))
     }
 
+    /// Computes the markings of the new elements and appends them to `head`. Returns `None` if the addition needs
+    /// the whole event.
     fn mark_addition(
         &self,
         layout: DraftLayout,
@@ -92,10 +105,14 @@ impl Contributions {
         base: Option<VerifiedView>,
         addition: &ElementAddition,
     ) -> Option<DraftPatch> {
-        let sent = SplitEvent::of(&addition.change)?;
-        let sent = Vec::from_iter(sent.members.iter().map(|member| (member.list, member.text)));
-        let document = intake::normalise(assemble(&head, base, &[], &sent)?, None).ok()?.document;
+        // Mark a small event that has only the head's context and the new elements.
+        let change = SplitEvent::of(&addition.change)?;
+        let new_members = Vec::from_iter(change.members.iter().map(|member| (member.list, member.text)));
+        let assembled = assemble(&head, base, &[], &new_members)?;
+        let document = intake::normalise(assembled, None).ok()?.document;
         let part = self.mark_part(&head, &document)?;
+
+        // Store the new elements as they were normalised, not as they were sent.
         let uuids: HashSet<ObjectUuid> = addition.uuids.iter().copied().collect();
         let SplitEvent { title, mut members, .. } = SplitEvent::of(&document)?;
         members.retain(|member| member.uuid.is_some_and(|uuid| uuids.contains(&uuid)));
@@ -103,6 +120,7 @@ impl Contributions {
         if members.len() != uuids.len() || head.fields > FIELDS_MAX {
             return None;
         }
+
         head.profile = codec::encode(&part.profile);
         let added_bytes = members.iter().map(|member| member.text.len() as u64).sum();
         Some(DraftPatch { part, document, title, layout, head, chunks, added_bytes })

@@ -231,21 +231,25 @@ impl ContributionQueue {
         let mut index = ContributionIndex::new();
         let mut outdated = BTreeSet::new();
         for (number, bytes) in self.stored.entries()? {
+            // A chunk or index counts as outdated until an entry turns out to refer to it.
             if bytes == PART {
                 outdated.insert(number);
                 continue;
             }
+
             match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
                 Ok(contribution) => {
-                    let before = index.insert(key(&contribution), ContributionEntry { number, contribution });
-                    outdated.extend(before.map(|before| before.number));
+                    let replaced = index.insert(key(&contribution), ContributionEntry { number, contribution });
+                    outdated.extend(replaced.map(|replaced| replaced.number));
                 }
                 Err(error) => tracing::error!(number = number.0, %error, "a contribution cannot be read"),
             }
         }
+
         for part in index.values().flat_map(|entry| entry.contribution.parts()) {
             outdated.remove(&part);
         }
+
         // Reads go on when the store cannot be written, for example on a full disk.
         if !self.stored.is_read_only()
             && let Err(error) = self.destroy(outdated)
@@ -261,6 +265,7 @@ impl ContributionQueue {
         Ok(entry)
     }
 
+    /// Stores `contribution` as published, and destroys the documents of its draft.
     fn close_in(&self, index: &mut ContributionIndex, contribution: Contribution) -> Result<ContributionEntry> {
         let contribution = Contribution {
             bytes: 0,
@@ -270,18 +275,21 @@ impl ContributionQueue {
             published_authors: contribution.authors.clone(),
             ..with_short_title(contribution)
         };
+
         let bytes = codec::encode(&contribution);
         let number = match index.get(&key(&contribution)) {
-            Some(before) => {
-                self.stored.close(before.number, &bytes)?;
-                self.terms.invalidate(&before.number.0);
-                self.destroy(before.contribution.parts())?;
-                before.number
+            Some(previous) => {
+                self.stored.close(previous.number, &bytes)?;
+                self.terms.invalidate(&previous.number.0);
+                self.destroy(previous.contribution.parts())?;
+                previous.number
             }
             None => self.stored.push_entry(&bytes)?,
         };
         let entry = ContributionEntry { number, contribution };
         index.insert(key(&entry.contribution), entry.clone());
+
+        // Evict the oldest published entries once there are too many.
         while index.len() > ENTRIES_MAX {
             let Some(oldest) = least_recently_changed(index).cloned() else { break };
             self.stored.remove(&[oldest.number])?;
@@ -300,15 +308,17 @@ fn check_quota(index: &ContributionIndex, new: &Contribution) -> Result<()> {
         // Exempt from quotas: the event will be released, and could not be edited without its entry.
         return Ok(());
     }
-    let others = index.values().map(|entry| &entry.contribution).filter(|one| key(one) != key(new));
-    let open: Vec<&Contribution> = others.filter(|one| one.state != ContributionStatus::Published).collect();
-    if open.iter().filter(|one| one.account == new.account).count() >= OPEN_PER_ACCOUNT_MAX {
+
+    let others = index.values().map(|entry| &entry.contribution).filter(|other| key(other) != key(new));
+    let open: Vec<&Contribution> = others.filter(|other| other.state != ContributionStatus::Published).collect();
+    if open.iter().filter(|other| other.account == new.account).count() >= OPEN_PER_ACCOUNT_MAX {
         return Err(ContributionError::Full("this account has 1000 drafts and contributions"));
     }
+
     let bytes_of = |is_counted: &dyn Fn(&Contribution) -> bool| {
-        open.iter().filter(|one| is_counted(one)).map(|one| one.bytes).fold(new.bytes, u64::saturating_add)
+        open.iter().filter(|other| is_counted(other)).map(|other| other.bytes).fold(new.bytes, u64::saturating_add)
     };
-    if bytes_of(&|one| one.organisation == new.organisation) > OPEN_BYTES_PER_ORGANISATION_MAX {
+    if bytes_of(&|other| other.organisation == new.organisation) > OPEN_BYTES_PER_ORGANISATION_MAX {
         return Err(ContributionError::Full("this organisation has 128 MiB of drafts and contributions"));
     }
     if open.len() >= OPEN_MAX || bytes_of(&|_| true) > OPEN_BYTES_MAX {

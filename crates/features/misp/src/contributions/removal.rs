@@ -16,9 +16,11 @@ impl Contributions {
     /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
     pub(crate) fn withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
         let Contribution { event, organisation, published, .. } = &entry.contribution;
-        let newest = self.publisher.known_versions(event)?.pop().filter(|newest| !newest.is_live_local());
-        let is_theirs = newest.is_some() && published.is_some() && !self.is_of_others(event, organisation)?;
-        Ok(newest.filter(|_| is_theirs).map(|newest| newest.version()))
+        let Some(newest) = self.publisher.known_versions(event)?.pop() else { return Ok(None) };
+        if newest.is_live_local() || published.is_none() || self.is_of_others(event, organisation)? {
+            return Ok(None);
+        }
+        Ok(Some(newest.version()))
     }
 
     /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.

@@ -114,28 +114,33 @@ impl Contributions {
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let (entry, _lock) = self.locked_submission(id)?;
-        let native = self.submitted_document(&entry)?;
+        let document = self.submitted_document(&entry)?;
         let contribution = entry.contribution;
         if query.dry_run {
-            return Ok((self.publisher.publish(operator, native, query).await?, None));
+            return Ok((self.publisher.publish(operator, document, query).await?, None));
         }
+
         let event = contribution.event;
         if self.is_of_others(&event, &contribution.organisation)? {
             return Err(ServiceError::usage("somebody else publishes this event already").hint(format!(
                 "`cresset contribution refuse {id}`; the other event may be hidden from the author, so do not mention it"
             )));
         }
+
         // Keep a copy, so that the author can still read the event if publishing is delayed.
-        let copy = native.clone().into();
-        let before = self.claim(&contribution)?;
-        let report = self.publisher.publish(operator, [plan, native].concat(), query).await;
+        let copy = document.clone().into();
+        let previous = self.claim(&contribution)?;
+        let report = self.publisher.publish(operator, [plan, document].concat(), query).await;
+
+        // The claim stands only if the event was released or put on hold.
         let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
         let is_stored =
             report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));
         if !is_on_hold && !is_stored {
-            self.disclaim(&contribution, before)?;
+            self.disclaim(&contribution, previous)?;
             return Ok((report?, None));
         }
+
         let this = self.clone();
         let released = Contribution { since: self.hub.now(), ..contribution };
         let record = move || this.record_release(released, is_on_hold, &copy);

@@ -86,13 +86,16 @@ impl DraftTermCollector {
                 }
             });
         }
+
         if unit.kind == UnitKind::Tag {
             let tags = texts(&MispSchema, unit, FieldRoles::LABEL);
             self.postings.extend(tags.map(|tag| (name_hash("tag", &tag), NO_POSITION)));
             return;
         }
+
         self.types.insert(unit.type_name.clone());
         self.postings.extend(unit.uuid.map(|uuid| (element_hash(&uuid), position)));
+
         // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
         let folded = values_in(&MispSchema, unit).filter(|value| !value.is_ascii());
         let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
@@ -105,6 +108,7 @@ impl DraftTermCollector {
         self.postings.extend(self.types.iter().map(|name| (name_hash("type", name), NO_POSITION)));
         self.postings.sort_unstable();
         self.postings.dedup();
+
         let mut bytes = Vec::with_capacity(self.postings.len() * POSTING_BYTES);
         for (hash, position) in self.postings {
             bytes.extend_from_slice(&hash.to_be_bytes());
@@ -128,6 +132,7 @@ pub(super) fn selects_elements(term: &SearchTerm, event: &ObjectUuid) -> bool {
 fn hashes_of(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
     let exactly = |hash: u64| hash..=hash;
     let with_prefix = |hash: u64| nested(hash, 0)..=nested(hash, u64::MAX);
+
     Some(match term {
         SearchTerm::Exact(text) => readings(text).map(|value| exactly(value_hash(&value))).collect(),
         SearchTerm::Tag(name) => vec![exactly(name_hash("tag", name))],

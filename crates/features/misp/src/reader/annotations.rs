@@ -28,6 +28,7 @@ impl EventReader<'_> {
         self.each_selected_annotation(listing, &IndexSelection::with_kinds(kinds), is_wanted, visit)
     }
 
+    /// Visits the annotations that satisfy `is_wanted`, searching only the events that match `selection`.
     fn each_selected_annotation(
         &self,
         listing: ListingScope,
@@ -36,6 +37,9 @@ impl EventReader<'_> {
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<()> {
         let is_wanted = |kind: ElementKind, uuid: &ObjectUuid| kind.is_annotation() && is_wanted(kind, uuid);
+
+        // First find the annotated events from the index. An annotation is stored either in its event or in a
+        // separate annotation event, and each kind needs its own scan.
         let mut events = BTreeSet::new();
         let query = self.query(selection)?;
         for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
@@ -46,12 +50,15 @@ impl EventReader<'_> {
                 Ok(ControlFlow::Continue(()))
             })?;
         }
+
+        // Then read the annotations through their events, so that those on hidden elements stay hidden.
         for name in events.into_iter().map(EventName::Uuid) {
             let event = if listing == ListingScope::Published { self.event(name)? } else { self.current(name)? };
-            let all = event.map_or(Ok(Vec::new()), |event| self.annotations(listing, &event))?;
-            if all.into_iter().filter(|one| is_wanted(one.own.kind, &one.own.uuid)).try_for_each(&mut *visit).is_break()
-            {
-                break;
+            let Some(event) = event else { continue };
+            for annotation in self.annotations(listing, &event)? {
+                if is_wanted(annotation.own.kind, &annotation.own.uuid) && visit(annotation).is_break() {
+                    return Ok(());
+                }
             }
         }
         Ok(())
@@ -69,6 +76,7 @@ impl EventReader<'_> {
             found = Some(annotation);
             ControlFlow::Break(())
         };
+
         match name {
             // A proposal's identity is derived from its content, and annotations have no registered ids.
             EventName::Uuid(_) if !is_kind(ElementKind::Proposal) => {
@@ -92,28 +100,33 @@ impl EventReader<'_> {
     /// Annotations stored outside the event. If the event has one with the same UUID, the owner's annotation wins.
     pub(crate) fn annotations_of_others(&self, listing: ListingScope, event: &EventView) -> Result<Vec<Annotation>> {
         let query = Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() };
-        let mut waiting = Vec::new();
+        let mut candidates = Vec::new();
         self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
-            if listed.line()?.and_then(|line| line.annotated_event()).as_ref() == Some(event.uuid()) {
-                let holder = listed.open()?;
-                waiting.extend(holder.iter().flat_map(EventView::readable).flat_map(|portion| portion.annotations()));
+            let annotated_event = listed.line()?.and_then(|line| line.annotated_event());
+            if annotated_event == Some(*event.uuid())
+                && let Some(holder) = listed.open()?
+            {
+                candidates.extend(holder.readable().flat_map(|portion| portion.annotations()));
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        if waiting.is_empty() {
-            return Ok(waiting);
+        if candidates.is_empty() {
+            return Ok(candidates);
         }
+
         let mut visible = HashSet::new();
         for portion in event.readable() {
             visible.extend(portion.elements(&|_, _| true).iter().filter_map(|element| element.identity()));
         }
-        let mut shown = Vec::new();
+
+        // An annotation is shown only if its subject is. Each pass makes one more level of replies visible.
+        let mut annotations = Vec::new();
         for _ in 0..REPLY_DEPTH_MAX {
             let (ready, rest): (Vec<Annotation>, _) =
-                waiting.into_iter().partition(|one| visible.contains(&one.subject));
-            shown.extend(ready.into_iter().filter(|one| visible.insert(one.own.uuid)));
-            waiting = rest;
+                candidates.into_iter().partition(|annotation| visible.contains(&annotation.subject));
+            annotations.extend(ready.into_iter().filter(|annotation| visible.insert(annotation.own.uuid)));
+            candidates = rest;
         }
-        Ok(shown)
+        Ok(annotations)
     }
 }

@@ -57,9 +57,10 @@ impl EventReader<'_> {
         let mut drafts = VisibleDrafts::default();
         for entry in self.open_contributions(&ALL_OBJECTS)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
-            match self.is_overtaken(&entry)? {
-                true => drop(drafts.overtaken.insert(entry.contribution.event, overtaken_status(&entry))),
-                false => drop(drafts.lines.insert(entry.contribution.event, line)),
+            if self.is_overtaken(&entry)? {
+                drafts.overtaken.insert(entry.contribution.event, overtaken_status(&entry));
+            } else {
+                drafts.lines.insert(entry.contribution.event, line);
             }
         }
         Ok(drafts)
@@ -87,7 +88,8 @@ impl EventReader<'_> {
         Ok(own)
     }
 
-    /// Gives a visible event of the account's organisation its entry back, if that is lost. Its authors stay unknown.
+    /// Recreates the lost contribution entry of a visible event that the account's organisation owns, as after a
+    /// restore from backup. Its authors stay unknown.
     pub(crate) fn restore_contribution(&self, name: EventName) -> Result<()> {
         let EventName::Uuid(event) = self.events.ids.resolve(name)? else { return Ok(()) };
         // Checked before locking too, so that nobody can lock another organisation's event.
@@ -97,6 +99,7 @@ impl EventReader<'_> {
 
         let Some(_lock) = self.contributions().try_lock(event) else { return Ok(()) };
         let Some(version) = self.version_without_entry(&event)? else { return Ok(()) };
+
         self.contributions().queue.close(Contribution {
             event,
             version,
@@ -130,6 +133,7 @@ impl EventReader<'_> {
         {
             return self.draft_part(entry, part);
         }
+
         let authorised = match self.contributions().view(entry)? {
             Some(whole) => self.for_document(entry).objects.open_draft(&self.draft_handle(entry), whole)?,
             None => None,
@@ -183,6 +187,7 @@ impl EventReader<'_> {
             Some(entry) => entry,
             None => return Ok(self.event(name)?),
         };
+
         let draft = self.draft(&entry)?;
         if draft.is_some() && !self.is_overtaken(&entry)? {
             return Ok(draft);
@@ -212,7 +217,7 @@ impl EventReader<'_> {
             _ => self
                 .contributions()
                 .view(entry)?
-                .and_then(|it| self.objects.draft_grant(&self.draft_handle(entry), &it)),
+                .and_then(|view| self.objects.draft_grant(&self.draft_handle(entry), &view)),
         };
         Ok(grant.is_some_and(|grant| grant.is_unrestricted()))
     }
@@ -272,7 +277,7 @@ impl EventReader<'_> {
         Self { objects: self.objects.as_author(self.is_author_of_version(entry, handle)), ..self.clone() }
     }
 
-    /// Like `for_version`, for the contribution's unpublished document.
+    /// Like [`Self::for_version`], for the contribution's unpublished document.
     fn for_document(&self, entry: &ContributionEntry) -> Self {
         Self { objects: self.objects.as_author(self.is_author(entry)), ..self.clone() }
     }

@@ -32,26 +32,34 @@ impl EventReader<'_> {
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<ListWithEtag<T>, E> {
         let cache = &self.events.etags.0;
+        // A MISP server's lists also depend on what it has fetched.
         let fetches = if self.server_formats.is_some() { self.fetch_mark()? } else { Vec::new() };
         let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
-        let known = key.and_then(|key| cache.get(&key));
-        let known = known.filter(|known| is_known(&known.etag) && known.local_tags == self.local_tags);
-        let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|known| &known.checkpoint))?;
-        let tagged = match known.zip(changed) {
-            Some((known, changed)) if !self.may_notice(&changed)? => ListWithEtag { etag: known.etag, list: None },
+        let cached = key
+            .and_then(|key| cache.get(&key))
+            .filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);
+
+        // The client's list is still good if nothing that it can see has changed since the tag was cached.
+        let (checkpoint, changed) = self.objects.changed_since(cached.as_ref().map(|cached| &cached.checkpoint))?;
+        let result = match (cached, changed) {
+            (Some(cached), Some(changed)) if !self.may_notice(&changed)? => {
+                ListWithEtag { etag: cached.etag, list: None }
+            }
             _ => {
                 let list = build()?;
-                let digest = domain::NATIVE.digest(&[b"index", list.as_ref().as_bytes()]);
-                let etag = format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()));
-                ListWithEtag { list: (!is_known(&etag)).then_some(list), etag }
+                let etag = compute_etag(list.as_ref());
+                ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
             }
         };
+
         // A cancelled scan ends early, and its list is incomplete.
-        if let Some(key) = key.filter(|_| !self.is_cancelled()) {
-            cache
-                .insert(key, CachedEtag { etag: tagged.etag.clone(), checkpoint, local_tags: self.local_tags.clone() });
+        if let Some(key) = key
+            && !self.is_cancelled()
+        {
+            let entry = CachedEtag { etag: result.etag.clone(), checkpoint, local_tags: self.local_tags.clone() };
+            cache.insert(key, entry);
         }
-        Ok(tagged)
+        Ok(result)
     }
 
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
@@ -65,4 +73,9 @@ impl EventReader<'_> {
         }
         Ok(false)
     }
+}
+
+fn compute_etag(body: &str) -> String {
+    let digest = domain::NATIVE.digest(&[b"index", body.as_bytes()]);
+    format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()))
 }

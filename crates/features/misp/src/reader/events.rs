@@ -137,8 +137,10 @@ impl MispEventService {
     pub(crate) fn stored_uuid(&self, uuid: &ObjectUuid) -> Result<ObjectUuid, StoreError> {
         /// Maximum records searched that share the UUID prefix.
         const SAME_PREFIX_MAX: usize = 4_096;
+
         let mut first = [0; 16];
         first.iter_mut().zip(uuid.0).take(PORTABLE_PREFIX_BYTES).for_each(|(byte, own)| *byte = own);
+
         let mut found = None;
         for stored in self.access.stored_ids(&ObjectUuid(first)).take(SAME_PREFIX_MAX) {
             let stored = stored?;
@@ -148,7 +150,9 @@ impl MispEventService {
             if stored.0.get(..PORTABLE_PREFIX_BYTES) != uuid.0.get(..PORTABLE_PREFIX_BYTES) {
                 break;
             }
-            found = found.or((portable_uuid(&stored) == *uuid).then_some(stored));
+            if found.is_none() && portable_uuid(&stored) == *uuid {
+                found = Some(stored);
+            }
         }
         Ok(found.unwrap_or(*uuid))
     }

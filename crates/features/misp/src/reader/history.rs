@@ -70,29 +70,34 @@ fn prepared(event: &EventView, has_groups: bool, is_feed: bool) -> impl Iterator
 }
 
 impl EventReader<'_> {
-    /// An event for a server that pulls or reads the feed; `None` if the account could see no version of it. Records that it was fetched.
+    /// Prepares an event for a server that pulls or reads the feed, and records the fetch. Returns `None` if the
+    /// account could see no version of it.
     pub(crate) fn pulled(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
-        let uuid = match name {
-            EventName::Uuid(uuid) => Some(self.events.stored_uuid(&uuid)?),
-            EventName::Number(_) => self.event(name)?.map(|event| *event.uuid()),
-        };
-        let Some(uuid) = uuid.filter(|uuid| self.covers(uuid)) else { return Ok(None) };
+        let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
         let mut versions = self.objects.versions(&uuid)?;
         let Some(newest) = versions.last().cloned() else { return Ok(None) };
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let fetched = self.fetched(&uuid)?;
-        let grant = match newest.is_withdrawn {
-            true if fetched.is_empty() => return Ok(None),
-            true => None,
-            false => match self.visibility(&newest)? {
+
+        // Without a grant the server gets an empty placeholder, but only if it could see the event before.
+        let grant = if newest.is_withdrawn {
+            if fetched.is_empty() {
+                return Ok(None);
+            }
+            None
+        } else {
+            match self.visibility(&newest)? {
                 Visibility::Visible(grant) => Some(grant),
                 Visibility::Hidden if self.was_visible(&newest)? => None,
                 Visibility::Hidden | Visibility::Unreadable => return Ok(None),
-            },
+            }
         };
+
+        // Replay the earlier versions, to find the elements that the server must delete.
         versions.retain(|handle| newest.is_withdrawn || handle.object != newest.object);
         // Omit tag tombstones for a withdrawn event, because they would repeat the tag names.
         let mut history = self.replay(&uuid, &versions, &fetched, !newest.is_withdrawn)?;
+
         let event = match grant {
             Some(_) => self.content(&newest)?,
             None => Some(self.stand_in(&newest).into()),
@@ -103,6 +108,8 @@ impl EventReader<'_> {
         if !versions.is_empty() && !newest.is_withdrawn {
             history.add(served_version(&newest), false, portions());
         }
+
+        // The server ignores whatever is not newer than its copy, so choose timestamps by its last fetch.
         let previous = self.previous_fetch(&uuid, &fetched)?;
         let state = self.state(&newest, grant.as_ref())?;
         let mut served = LastFetch::next(previous, state, self.now().0, |version| history.restricts_after(version));
@@ -116,6 +123,7 @@ impl EventReader<'_> {
             }
             history.restamp_repeating(ObjectVersion(from), timestamp, served.repeated.unwrap_or(timestamp));
         }
+
         self.record_served(&uuid, previous, served);
         if !newest.is_withdrawn {
             self.record_fetch(&newest.object, fetched);
@@ -123,8 +131,18 @@ impl EventReader<'_> {
         if let Some(grant) = &grant {
             self.record_outline(&newest, grant, || EventOutline::of(portions()));
         }
+
         let sightings = if is_feed && grant.is_some() { self.sightings_for_others(&uuid)? } else { Vec::new() };
         Ok(Some(PulledEvent { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
+    }
+
+    /// The stored UUID of the event that a server names, unless that is out of this reader's scope.
+    fn resolve_pulled_event(&self, name: EventName) -> Result<Option<ObjectUuid>, StoreError> {
+        let uuid = match name {
+            EventName::Uuid(uuid) => Some(self.events.stored_uuid(&uuid)?),
+            EventName::Number(_) => self.event(name)?.map(|event| *event.uuid()),
+        };
+        Ok(uuid.filter(|uuid| self.covers(uuid)))
     }
 
     /// The visible part of an event that a connector is about to push. Records which elements it contains.
@@ -149,33 +167,40 @@ impl EventReader<'_> {
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
-        // A feed has thousands of pruned editions. Only those that this server may hold tell it anything. That includes an old
-        // edition that was spared: without its successors, its deletions would look new after each pruning.
+        let find_outline = |version| outlines.iter().find(|(outlined, _)| *outlined == version);
+
+        // A feed has thousands of pruned editions, so replay only those that this server may hold. An old edition
+        // that escaped pruning is no exception: without its successors, its deletions would look new each time.
         let last_pruned = if has_withdrawn { self.objects.last_pruned(event)? } else { None };
-        let mut versions = versions.to_vec();
-        versions.retain(|handle| {
+        let is_pruned = |version| Some(version) <= last_pruned;
+        let mut relevant = versions.to_vec();
+        relevant.retain(|handle| !is_pruned(handle.object.version) || find_outline(handle.object.version).is_some());
+
+        let mut remaining = replayed(&relevant).iter().peekable();
+        while let Some(handle) = remaining.next() {
             let version = handle.object.version;
-            Some(version) > last_pruned || outlines.iter().any(|(of, _)| *of == version)
-        });
-        let mut versions = replayed(&versions).iter().peekable();
-        while let Some(handle) = versions.next() {
-            let version = handle.object.version;
-            let was_fetched = fetched.contains(&handle.object.version);
-            let seconds = ObjectVersion(in_seconds(first_sent_in(version, fetched).0));
-            if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
-                history.add_outline(seconds, outline);
+            let was_fetched = fetched.contains(&version);
+            let timestamp = ObjectVersion(in_seconds(first_sent_in(version, fetched).0));
+
+            if handle.is_withdrawn
+                && let Some((_, outline)) = find_outline(version)
+            {
+                // The content may be destroyed, but the outline says which elements the server got.
+                history.add_outline(timestamp, outline);
             } else if was_fetched || !is_converted(handle) {
                 // A converted attribute's UUID could confirm a guess of its value, so send deletions only for fetched versions.
                 let earlier = self.earlier(handle)?;
                 let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
-                history.add(seconds, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
+                history.add(timestamp, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
             }
-            // Pruning removes no values; the next edition does.
-            let is_pruned = Some(version) <= last_pruned;
-            if handle.is_withdrawn && !is_pruned && versions.peek().is_none_or(|next| !next.is_withdrawn) {
+
+            // A run of withdrawn versions ends in an empty one. Pruning removes no values; the next edition does.
+            let ends_withdrawn_run = handle.is_withdrawn && remaining.peek().is_none_or(|next| !next.is_withdrawn);
+            if ends_withdrawn_run && !is_pruned(version) {
                 history.add(served_version(handle), false, std::iter::empty());
             }
         }
+
         Ok(history)
     }
 
@@ -194,15 +219,18 @@ impl EventReader<'_> {
     pub(crate) fn retired_after_fetch(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let cache = &self.events.retired.0;
         let account = self.account.id;
-        let known = cache.get(&account);
-        let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|(checkpoint, _)| checkpoint))?;
-        let candidates = match known.zip(changed) {
-            Some(((_, retired), changed)) => &retired | &changed,
-            None => {
+        let cached = cache.get(&account);
+        let (checkpoint, changed) = self.objects.changed_since(cached.as_ref().map(|(checkpoint, _)| checkpoint))?;
+
+        let candidates = match (cached, changed) {
+            (Some((_, retired)), Some(changed)) => &retired | &changed,
+            // Without a usable cache, check every event that the account has ever fetched.
+            _ => {
                 let fetched = self.events.pulled.names(&format!("{account}/"))?;
                 fetched.iter().filter_map(|event| ObjectUuid::parse_hyphenated(event).ok()).collect()
             }
         };
+
         let mut retired = BTreeSet::new();
         // Finish even if the request is cancelled, so that the next request can use the cached result.
         for event in candidates {
@@ -210,6 +238,7 @@ impl EventReader<'_> {
                 retired.insert(event);
             }
         }
+
         cache.insert(account, (checkpoint, retired.clone()));
         Ok(retired)
     }
@@ -308,8 +337,10 @@ fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
 /// The version in which a server was first sent the changes of `version`, which it may have skipped between two fetches. Dating
 /// deletions by it keeps their timestamps the same after a skipped edition is pruned.
 fn first_sent_in(version: ObjectVersion, fetched: &[ObjectVersion]) -> ObjectVersion {
-    let next = fetched.iter().copied().filter(|one| *one >= version).min();
-    next.filter(|_| fetched.iter().any(|one| *one < version)).unwrap_or(version)
+    if !fetched.iter().any(|earlier| *earlier < version) {
+        return version;
+    }
+    fetched.iter().copied().filter(|later| *later >= version).min().unwrap_or(version)
 }
 
 /// The version to serve. A withdrawn version is incremented, because a server accepts its tombstone only if it is newer.

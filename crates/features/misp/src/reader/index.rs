@@ -109,11 +109,13 @@ impl<'a> EventReader<'a> {
         if !self.serves_format(handle) {
             return None;
         }
+
         let uuid = &handle.object.uuid;
         let host = host(&self.events.hub);
-        let creator = member(&self.events.hub, &handle.origin).filter(|_| !found.grant.is_anonymous());
+        let creator = if found.grant.is_anonymous() { None } else { member(&self.events.hub, &handle.origin) };
         let context =
             ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: handle.stored };
+
         let line = IndexEntry::from_parts(found.rows, uuid, self.events.ids.numbering().number_of(uuid), context)?;
         Some(match self.local_tags.contains_key(uuid) {
             true => line.with_local_tags(self.local_tags_of(uuid)),

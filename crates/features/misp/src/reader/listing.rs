@@ -68,7 +68,10 @@ impl ListedEvent<'_, '_> {
 
     /// The event's sort key, for an order based on event fields.
     pub(crate) fn sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
-        match self.published().and_then(|it| order.key_of_published(&it.object.uuid, it.object.version, it.stored)) {
+        match self
+            .published()
+            .and_then(|handle| order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored))
+        {
             Some(key) => Ok(self.reader.visibility(self.handle)?.grant().map(|_| key)),
             None => Ok(self.line()?.map(|line| order.key(line.fields(), line.fields()))),
         }
@@ -101,27 +104,42 @@ impl<'a> EventReader<'a> {
         visit: ListingVisitor<'_, 'a>,
     ) -> Result<()> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
-        let local =
-            (listing == ListingScope::Own).then(|| Query { origins: vec![self.events.hub.id()], ..query.clone() });
-        for handle in self.scan(local.as_ref().unwrap_or(query)) {
+
+        // The organisation's own events can only have been published by this hub.
+        let local_query = match listing {
+            ListingScope::Own => Some(Query { origins: vec![self.events.hub.id()], ..query.clone() }),
+            _ => None,
+        };
+
+        for handle in self.scan(local_query.as_ref().unwrap_or(query)) {
             let handle = &handle?;
-            let own = match listing {
-                ListingScope::AsAuthor | ListingScope::Own if handle.origin == self.events.hub.id() => {
-                    self.contributions().queue.find(&handle.object.uuid, &self.account.organisation.uuid)?
-                }
-                _ => None,
+            let owner_reader = match listing {
+                ListingScope::AsAuthor | ListingScope::Own => self.reader_for_own_event(handle)?,
+                ListingScope::Published | ListingScope::WithDrafts => None,
             };
-            let own = own.filter(|entry| entry.contribution.published.is_some());
-            let author = own.map(|entry| self.for_version(&entry, handle));
-            if drafted.contains(&handle.object.uuid) || (listing == ListingScope::Own && author.is_none()) {
+            let is_replaced_by_draft = drafted.contains(&handle.object.uuid);
+            if is_replaced_by_draft || (listing == ListingScope::Own && owner_reader.is_none()) {
                 continue;
             }
-            let reader = author.as_ref().unwrap_or(self);
+
+            let reader = owner_reader.as_ref().unwrap_or(self);
             if visit(&ListedEvent { reader, handle, draft: None, content: Cell::new(None) })?.is_break() {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// If the account's organisation published this event, returns a reader that gives its authors full access.
+    fn reader_for_own_event(&self, handle: &ObjectHandle) -> Result<Option<Self>> {
+        if handle.origin != self.events.hub.id() {
+            return Ok(None);
+        }
+
+        match self.contributions().queue.find(&handle.object.uuid, &self.account.organisation.uuid)? {
+            Some(entry) if entry.contribution.published.is_some() => Ok(Some(self.for_version(&entry, handle))),
+            _ => Ok(None),
+        }
     }
 
     /// Like [`Self::each_listed`], but prefetches about `expected` events. Skips published events that `accept` rejects, and gives
@@ -174,12 +192,14 @@ impl<'a> EventReader<'a> {
             if !self.is_candidate(&entry, &query.terms)? {
                 continue;
             }
+
             // The cached index entry needs the whole draft, so a search for single elements makes one from its part.
             let (line, content) = match self.sought {
                 Some(_) => self.draft(&entry)?.map_or((None, None), |event| (event.index_line(), Some(event))),
                 None => (self.draft_line(&entry)?, None),
             };
             let Some(line) = line else { continue };
+
             let handle = &self.draft_handle(&entry);
             let listed =
                 ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content: Cell::new(content) };
@@ -199,30 +219,45 @@ impl<'a> EventReader<'a> {
     ) -> Result<Option<LocatedElement>> {
         let name = self.events.ids.resolve(name)?;
         if kind == ElementKind::Event {
-            let own = self.own_contribution(name)?;
-            let is_own = own.map_or(Ok(false), |entry| self.is_overtaken(&entry).map(|is_lost| !is_lost))?;
-            let event = if is_own || listing != ListingScope::Own { self.current(name)? } else { None };
-            return Ok(event.and_then(|event| LocatedElement::of(&event, kind, EventName::Uuid(*event.uuid()))));
+            return self.locate_event(listing, name);
         }
+
         let selection = match kind {
             // Attributes without a UUID cannot be addressed.
             ElementKind::Attribute => IndexSelection::any_of([IndexFeature::Element(name)]),
             _ => IndexSelection::with_element(name),
         };
-        let is_it = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
-        let mut found = None;
         let query = self.query(&selection)?;
         let reader = if selection.is_everything() { self.clone() } else { self.matching(query.terms.concat()) };
+
+        let is_wanted = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
+        let mut found = None;
         reader.each_listed(listing, &query, &mut |listed| {
+            // Opening is costly, so check the event's index entry first, unless the search index has selected it.
+            // Index entries do not list attributes.
             let is_selected = listed.published().is_some() && !selection.is_everything();
-            if is_selected
+            let may_contain = is_selected
                 || kind == ElementKind::Attribute
-                || listed.line()?.is_some_and(|line| line.has_element(&is_it))
-            {
+                || listed.line()?.is_some_and(|line| line.has_element(&is_wanted));
+            if may_contain {
                 found = listed.open()?.and_then(|event| LocatedElement::of(&event, kind, name));
             }
             Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
+    }
+
+    /// Finds an event, as an element of itself.
+    fn locate_event(&self, listing: ListingScope, name: EventName) -> Result<Option<LocatedElement>> {
+        let is_own = match self.own_contribution(name)? {
+            Some(entry) => !self.is_overtaken(&entry)?,
+            None => false,
+        };
+        if listing == ListingScope::Own && !is_own {
+            return Ok(None);
+        }
+
+        let Some(event) = self.current(name)? else { return Ok(None) };
+        Ok(LocatedElement::of(&event, ElementKind::Event, EventName::Uuid(*event.uuid())))
     }
 }

@@ -23,8 +23,8 @@ impl MispEventService {
         let accounts = self.accounts.snapshot();
         let mut holders = Vec::new();
         for account in ids.iter().filter_map(|id| accounts.get(&AccountId::parse(id)?)) {
-            let told = self.last_served(&account.id, event)?.iter().map(|served| served.state.version).min();
-            holders.push((account.name.clone(), ObjectVersion(told.unwrap_or_default())));
+            let version = self.last_served(&account.id, event)?.iter().map(|served| served.state.version).min();
+            holders.push((account.name.clone(), ObjectVersion(version.unwrap_or_default())));
         }
         Ok(holders)
     }
@@ -48,6 +48,7 @@ impl EventReader<'_> {
         }
     }
 
+    /// Adds `copy` to those that the account's server may hold, and drops the outlines that are no longer needed.
     fn add_copy(
         &self,
         event: &ObjectUuid,
@@ -59,26 +60,40 @@ impl EventReader<'_> {
         if outlines.copies(&row)?.contains(&copy) {
             return Ok(());
         }
-        let new = outlines.stored.get(&copy_row(event, &copy))?.is_none().then(outline);
+
+        // Accounts with the same view share one outline. Build it before taking the lock.
+        let is_stored = outlines.stored.get(&copy_row(event, &copy))?.is_some();
+        let new_outline = if is_stored { None } else { Some(outline()) };
+
+        // Keep the outlines of the latest few versions, and of withdrawn ones.
+        let withdrawn = self.withdrawn_versions(event)?;
+        let held_versions = BTreeSet::from_iter(outlines.copies(&row)?.into_iter().map(|(version, _)| version));
+        let newest_outdated = held_versions.into_iter().nth_back(EARLIER_OUTLINES_MAX);
+        let is_needed = |(version, _): &ServedCopyId| {
+            *version == copy.0 || Some(*version) > newest_outdated || withdrawn.contains(version)
+        };
+
+        let _writing = outlines.writing.lock();
+        if let Some(outline) = new_outline {
+            outlines.stored.set(&copy_row(event, &copy), outline.as_bytes())?;
+        }
+
+        let (needed, unused): (BTreeSet<ServedCopyId>, _) =
+            outlines.copies(&row)?.into_iter().chain([copy]).partition(is_needed);
+        let numbers = needed.into_iter().flat_map(|(version, digest)| [version, digest]);
+        outlines.stored.set(&row, &numbers.flat_map(u64::to_be_bytes).collect::<Vec<u8>>())?;
+
+        if unused.is_empty() { Ok(()) } else { outlines.release(event, unused) }
+    }
+
+    /// An event's withdrawn versions. Pruned and expired ones look withdrawn too, but are left out: a feed has thousands.
+    fn withdrawn_versions(&self, event: &ObjectUuid) -> Result<BTreeSet<u64>, StoreError> {
         let versions = self.objects.versions(event)?;
         let last_pruned = self.objects.last_pruned(event)?;
-        let held = BTreeSet::from_iter(outlines.copies(&row)?.into_iter().map(|(version, _)| version));
-        let outdated = held.into_iter().nth_back(EARLIER_OUTLINES_MAX);
-        // Withdrawn versions keep their outlines longer. Pruned and expired ones look withdrawn too, but a feed has thousands.
-        let withdrawn = versions
-            .iter()
-            .filter(|one| one.is_withdrawn && Some(one.object.version) > last_pruned && !one.has_expired(self.now()));
-        let withdrawn = BTreeSet::from_iter(withdrawn.map(|one| one.object.version.0));
-        let is_needed = |(version, _): &ServedCopyId| {
-            *version == copy.0 || Some(*version) > outdated || withdrawn.contains(version)
-        };
-        let _writing = outlines.writing.lock();
-        new.map_or(Ok(()), |outline| outlines.stored.set(&copy_row(event, &copy), outline.as_bytes()))?;
-        let (kept, unused): (BTreeSet<ServedCopyId>, _) =
-            outlines.copies(&row)?.into_iter().chain([copy]).partition(is_needed);
-        let numbers = kept.into_iter().flat_map(|(version, digest)| [version, digest]);
-        outlines.stored.set(&row, &numbers.flat_map(u64::to_be_bytes).collect::<Vec<u8>>())?;
-        if unused.is_empty() { Ok(()) } else { outlines.release(event, unused) }
+        let withdrawn = versions.iter().filter(|handle| {
+            handle.is_withdrawn && Some(handle.object.version) > last_pruned && !handle.has_expired(self.now())
+        });
+        Ok(withdrawn.map(|handle| handle.object.version.0).collect())
     }
 
     /// The outlines (element UUIDs and timestamps) of each version of an event that the account's server received.

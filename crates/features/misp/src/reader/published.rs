@@ -23,10 +23,13 @@ impl<'a> EventReader<'a> {
     pub(crate) fn event(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
         let number = match self.events.ids.resolve(name)? {
             EventName::Uuid(uuid) => {
-                return self.handle(&self.events.stored_uuid(&uuid)?)?.map_or(Ok(None), |handle| self.content(&handle));
+                let Some(handle) = self.handle(&self.events.stored_uuid(&uuid)?)? else { return Ok(None) };
+                return self.content(&handle);
             }
             EventName::Number(number) => number,
         };
+
+        // An unregistered number may be a legacy id, which is a prefix of the UUID.
         let Some(first) = first_uuid(number) else { return Ok(None) };
         let last = first_uuid(number + 1).unwrap_or(ObjectUuid([u8::MAX; 16]));
         // Several events may have the same legacy id, some of them hidden.
@@ -61,7 +64,8 @@ impl<'a> EventReader<'a> {
             return Ok(None);
         }
         let Some(authorised) = self.open(handle)? else { return Ok(None) };
-        let related = self.adds_related.then(|| self.related_to(&authorised)).transpose()?;
+        let related = if self.adds_related { Some(self.related_to(&authorised)?) } else { None };
+
         let mut event = self.render(authorised);
         if let (Some(EventView::Small(event)), Some(mut related)) = (&mut event, related) {
             related.add_to(event);
@@ -100,17 +104,17 @@ impl<'a> EventReader<'a> {
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
-        look: impl Fn(&ObjectHandle, &EventView, &TermMatcher<'_>) -> Vec<(usize, T)>,
+        match_event: impl Fn(&ObjectHandle, &EventView, &TermMatcher<'_>) -> Vec<(usize, T)>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
-        self.objects.find_with(values, limit, |shown, matcher| {
-            let handle = shown.handle().clone();
+        self.objects.find_with(values, limit, |authorised, matcher| {
+            let handle = authorised.handle().clone();
             let is_served = self.covers(&handle.object.uuid) && self.is_event(&handle)?;
             let event = match is_served {
-                true if shown.is_partial() && is_converted(&handle) => self.content(&handle)?,
-                true => self.render(shown),
+                true if authorised.is_partial() && is_converted(&handle) => self.content(&handle)?,
+                true => self.render(authorised),
                 false => None,
             };
-            Ok(event.map(|event| look(&handle, &event, matcher)).unwrap_or_default())
+            Ok(event.map(|event| match_event(&handle, &event, matcher)).unwrap_or_default())
         })
     }
 
@@ -123,9 +127,9 @@ impl<'a> EventReader<'a> {
     pub(crate) fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
         let mut query = query.clone();
         if self.of_annotations {
-            let asked = query.uuids;
+            let requested = query.uuids;
             let all = annotation_events(None);
-            query.uuids = *asked.start().max(all.start())..=*asked.end().min(all.end());
+            query.uuids = *requested.start().max(all.start())..=*requested.end().min(all.end());
         }
         if self.server_formats.as_ref().is_some_and(|formats| formats.is_empty()) {
             query.format = Some(MISP_MEDIA_TYPE.to_owned());
@@ -139,6 +143,7 @@ impl<'a> EventReader<'a> {
         if is_converted(handle) {
             return self.index_line(handle);
         }
+
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         let creator = match self.objects.describe(handle, &grant)?.creator {
             Some(("", None)) => member(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
@@ -148,6 +153,7 @@ impl<'a> EventReader<'a> {
             }
             _ => None,
         };
+
         let Some(creator) = creator else { return self.index_line(handle) };
         let event = &handle.object.uuid;
         Ok(Some(IndexEntry::outline(event, self.events.ids.number_of(event), handle.object.version, &creator)))
@@ -187,8 +193,9 @@ impl<'a> EventReader<'a> {
         let MispEventService { hub, ids, .. } = self.events;
         let ObjectHandle { object, origin, stored, .. } = *handle;
         let host = host(hub);
-        let creator = member(hub, &origin).filter(|_| !is_anonymous);
+        let creator = if is_anonymous { None } else { member(hub, &origin) };
         let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
+
         let portions = EventPortions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));
         portions.and_then(EventView::of).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()

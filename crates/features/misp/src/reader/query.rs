@@ -10,12 +10,14 @@ use super::EventReader;
 impl EventReader<'_> {
     /// Builds a query that returns at least every published event whose visible parts match `selection`.
     pub(crate) fn query(&self, selection: &IndexSelection) -> Result<Query, StoreError> {
+        // An event must have at least one term of each group.
         let mut terms = Vec::new();
         for features in &selection.required {
             let mut group = Vec::new();
             for feature in features {
                 self.add_terms(feature, &mut group)?;
             }
+
             // Local tags are not indexed, so add their events by UUID.
             let is_wanted = |tag: &String| features.contains(&IndexFeature::Tag(tag.to_lowercase()));
             if features.iter().any(|feature| matches!(feature, IndexFeature::Tag(_))) {
@@ -24,6 +26,7 @@ impl EventReader<'_> {
             }
             terms.push(group);
         }
+
         Ok(Query {
             terms,
             stored: selection.stored_from.map_or(0, |from| from.0)..=selection.stored_to.map_or(u64::MAX, |to| to.0),
@@ -32,7 +35,7 @@ impl EventReader<'_> {
         })
     }
 
-    /// Like `query`, for all filters of a search. Text filters use the word index.
+    /// Like [`Self::query`], for all filters of a search. Text filters use the word index.
     pub(crate) fn query_for(&self, criteria: &SearchCriteria) -> Result<Query, StoreError> {
         let mut query = self.query(&criteria.selection())?;
         for phrases in criteria.required_words() {

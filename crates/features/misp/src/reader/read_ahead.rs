@@ -21,6 +21,28 @@ const BATCH_MAX: usize = 64;
 static THREADS: LazyLock<usize> =
     LazyLock::new(|| available_parallelism().map_or(1, NonZeroUsize::get).min(READERS_MAX));
 
+/// Cuts a scan into growing batches, without reading far beyond what the caller needs.
+struct HandleBatches<'h> {
+    handles: &'h mut dyn Iterator<Item = Result<ObjectHandle, StoreError>>,
+    taken: usize,
+    /// How many handles may be taken. It doubles whenever the caller has used up all of them.
+    limit: usize,
+}
+
+impl HandleBatches<'_> {
+    /// Returns an empty batch when the handles are exhausted, or while pending batches may already suffice.
+    fn next_batch(&mut self, pending_batches: usize) -> Result<Vec<ObjectHandle>, StoreError> {
+        if pending_batches == 0 && self.taken >= self.limit {
+            self.limit = 2 * self.taken;
+        }
+
+        let size = self.taken.clamp(FIRST_BATCH, BATCH_MAX).min(self.limit - self.taken);
+        let batch = (&mut self.handles).take(size).collect::<Result<Vec<_>, _>>()?;
+        self.taken += batch.len();
+        Ok(batch)
+    }
+}
+
 impl EventReader<'_> {
     /// Visits each handle in order, with its [content](Self::content) if that was read ahead. `expected` is how many of them the caller
     /// probably needs.
@@ -31,46 +53,47 @@ impl EventReader<'_> {
         mut visit: impl FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
         let mut handles = handles.fuse();
-        let mut taken = 0_usize;
-        let mut end = expected.max(1);
-        // Returns an empty batch when the handles are exhausted, or while pending batches may already suffice.
-        let mut next_batch = |is_idle: bool| {
-            if is_idle && taken >= end {
-                end = 2 * taken;
-            }
-            let size = taken.clamp(FIRST_BATCH, BATCH_MAX).min(end - taken);
-            let batch = handles.by_ref().take(size).collect::<Result<Vec<_>, _>>()?;
-            taken += batch.len();
-            Ok::<_, StoreError>(batch)
-        };
+        let mut batches = HandleBatches { handles: &mut handles, taken: 0, limit: expected.max(1) };
+
         scope(|scope| {
             let mut running = VecDeque::new();
-            let mut batch = next_batch(true)?;
+            let mut batch = batches.next_batch(0)?;
             let mut events = self.render_small(&batch)?;
             let mut is_first = true;
+
             loop {
+                // Keep the workers busy. The first batch may already fill the page, so start none before it is
+                // visited.
                 while !is_first && running.len() < *THREADS {
-                    let next = next_batch(running.is_empty() && batch.is_empty())?;
+                    let pending_batches = running.len() + usize::from(!batch.is_empty());
+                    let next = batches.next_batch(pending_batches)?;
                     if next.is_empty() {
                         break;
                     }
                     let copy = next.clone();
-                    running.push_back((next, Builder::new().spawn_scoped(scope, move || self.render_small(&copy))));
+                    let worker = Builder::new().spawn_scoped(scope, move || self.render_small(&copy));
+                    running.push_back((next, worker));
                 }
                 if batch.is_empty() && running.is_empty() {
                     return Ok(());
                 }
+
                 for (handle, event) in batch.iter().zip(events) {
                     if visit(handle, event)?.is_break() {
                         return Ok(());
                     }
                 }
                 is_first = false;
+
                 (batch, events) = match running.pop_front() {
-                    Some((next, Ok(thread))) => {
-                        (next, thread.join().unwrap_or_else(|it| std::panic::resume_unwind(it))?)
+                    Some((next, worker)) => {
+                        let rendered = match worker {
+                            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?,
+                            // The thread could not be started, so do its work here.
+                            Err(_) => self.render_small(&next)?,
+                        };
+                        (next, rendered)
                     }
-                    Some((next, Err(_))) => self.render_small(&next).map(|events| (next, events))?,
                     None => (Vec::new(), Vec::new()),
                 };
             }
@@ -82,6 +105,7 @@ impl EventReader<'_> {
         let native: Vec<ObjectHandle> = handles.iter().filter(|handle| !is_converted(handle)).cloned().collect();
         let opened = self.objects.open_small(&native)?;
         let are_registered = self.events.ids.register_events(opened.iter().flatten().map(|it| it.view()));
+
         let mut opened = opened.into_iter();
         let render = |handle: &ObjectHandle| {
             let authorised = if is_converted(handle) { None } else { opened.next()? }?;

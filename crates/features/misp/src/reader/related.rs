@@ -50,9 +50,11 @@ impl EventReader<'_> {
         if shown.view().units().len() > UNITS_MAX {
             return Ok(related);
         }
+
         // Authorship of this event must not grant extra access to related events.
         let objects = self.objects.of_all_formats().for_related_objects();
         let reader = Self { objects, adds_related: false, ..self.clone() };
+
         // As in MISP, only values correlate.
         for hit in reader.objects.related(shown, &self.events.benign.guard())?.hits {
             let handle = &hit.object.handle;

@@ -56,12 +56,13 @@ impl EventReader<'_> {
         Ok(self.serve(self.events.sightings.visible(&self.objects, &handle)?))
     }
 
-    /// Like `sightings`, plus those that the account's organisation reported on attributes of its draft.
+    /// Like [`Self::sightings`], plus those that the account's organisation reported on attributes of its draft.
     pub(crate) fn current_sightings(&self, event: &EventView) -> Result<Vec<ServedSighting>> {
         let mut served = self.sightings(event.uuid())?;
         if self.contributions().queue.find(event.uuid(), &self.account.organisation.uuid)?.is_none() {
             return Ok(served);
         }
+
         // Add only the organisation's own sightings. Others may refer to a hidden event with the same UUID.
         let known: HashSet<ObjectUuid> = served.iter().map(|served| served.sighting.uuid).collect();
         let mut own = self.events.sightings.own(self.objects.principal(), event.uuid())?;
@@ -93,9 +94,11 @@ impl EventReader<'_> {
             // A converted event's attributes have different UUIDs on servers.
             return Ok(Vec::new());
         }
+
         let host = host(&self.events.hub);
         let snapshot = self.events.hub.membership();
         let hubs: HashSet<ObjectUuid> = snapshot.roster.body().hubs.iter().map(|hub| hub_uuid(&hub.id)).collect();
+
         let mut seen = self.sightings(event)?;
         for sighting in &mut seen {
             sighting.source.clear();
@@ -122,34 +125,33 @@ impl EventReader<'_> {
 
     /// Visible attributes that have one of these values, alone or as half of a composite value.
     pub(crate) fn attributes_with(&self, values: &[String]) -> Result<Vec<AttributeRef>> {
-        let spelled = values.iter().flat_map(|value| spellings("", value));
-        let mut found: HashMap<String, BTreeSet<AttributeRef>> =
-            spelled.map(|value| (value.to_lowercase(), BTreeSet::new())).collect();
-        let terms = vec![Vec::from_iter(found.keys().cloned().map(SearchTerm::Exact))];
-        let reader = self.matching(terms.concat());
-        let mut add = |event: Option<EventView>| {
-            for portion in event.iter().flat_map(EventView::readable) {
-                for (_, fields) in portion.attributes() {
-                    let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
-                    for part in spellings(text("type"), text("value")) {
-                        let Some(found) = found.get_mut(&part.to_lowercase()) else { continue };
-                        let uuid = uuid_in(fields.get("uuid")).filter(|_| found.len() < ATTRIBUTES_MAX);
-                        found.extend(uuid.map(|attribute| AttributeRef { event: *portion.uuid(), attribute }));
-                    }
-                }
-            }
-        };
-        let query = Query { terms, ..Query::default() };
+        // A value may be stored in any of its spellings, so search for each.
+        let mut matches = AttributesByValue::new();
+        for spelling in values.iter().flat_map(|value| spellings("", value)) {
+            matches.insert(spelling.to_lowercase(), BTreeSet::new());
+        }
+        let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
+        let reader = self.matching(terms.clone());
+        let query = Query { terms: vec![terms], ..Query::default() };
+
         reader.each_draft(&query, &mut |draft| {
-            add(draft.open()?);
+            if let Some(event) = draft.open()? {
+                add_matching_attributes(&event, &mut matches);
+            }
             Ok(ControlFlow::Continue(()))
         })?;
         for handle in self.scan(&query) {
-            add(reader.content(&handle?)?);
+            if let Some(event) = reader.content(&handle?)? {
+                add_matching_attributes(&event, &mut matches);
+            }
         }
-        let all: BTreeSet<AttributeRef> = found.into_values().flatten().collect();
+
         // A cancelled search is incomplete, and must not be acted on.
-        Ok(all.into_iter().filter(|_| !self.is_cancelled()).collect())
+        if self.is_cancelled() {
+            return Ok(Vec::new());
+        }
+        let distinct: BTreeSet<AttributeRef> = matches.into_values().flatten().collect();
+        Ok(distinct.into_iter().collect())
     }
 
     /// Adds a sighting of each attribute; returns those that were added.
@@ -178,17 +180,21 @@ impl EventReader<'_> {
             // A converted event's attribute UUIDs exist only on servers.
             return Ok(0);
         }
+
         // Servers may know an attribute by a mapped UUID.
         let stored: HashMap<_, _> =
             attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();
         pushed.retain_mut(|(sighting, _)| {
-            stored.get(&portable_uuid(&sighting.attribute)).map(|stored| sighting.attribute = *stored).is_some()
+            let Some(uuid) = stored.get(&portable_uuid(&sighting.attribute)) else { return false };
+            sighting.attribute = *uuid;
+            true
         });
+
         let added = match reporters {
             SightingReporterScope::Local => self.events.sightings.report(self.objects.principal(), pushed)?,
             SightingReporterScope::Any => self.events.sightings.relay(self.objects.principal(), pushed)?,
         };
-        self.events.ids.register(&added.iter().map(|one| one.sighting.uuid).collect::<Vec<_>>());
+        self.events.ids.register(&added.iter().map(|reported| reported.sighting.uuid).collect::<Vec<_>>());
         Ok(added.len())
     }
 
@@ -204,11 +210,13 @@ impl EventReader<'_> {
         self.events.ids.register(&visible.iter().map(|one| one.reported.sighting.uuid).collect::<Vec<_>>());
         let host = host(&self.events.hub);
         let mut names = HashMap::new();
+
         let serve = |VisibleSighting { reported, is_attributable }| {
             let (reporter, source) = match reported.reporter {
-                SightingReporter::Hub { hub, is_passed_on, .. } => {
-                    (member(&self.events.hub, &hub).filter(|_| is_attributable && !is_passed_on), String::new())
+                SightingReporter::Hub { hub, is_passed_on: false, .. } if is_attributable => {
+                    (member(&self.events.hub, &hub), String::new())
                 }
+                SightingReporter::Hub { .. } => (None, String::new()),
                 SightingReporter::Account { organisation: uuid, source, .. } => {
                     match names.entry(uuid).or_insert_with(|| self.reporter_name(&uuid)).clone() {
                         Some(name) => (Some(Organisation { uuid, name }), source),
@@ -226,9 +234,33 @@ impl EventReader<'_> {
         if self.account.organisation.uuid == *organisation {
             return Some(self.account.organisation.name.clone());
         }
-        let accounts = self.account.kind.is_own().then(|| self.events.accounts.snapshot())?;
+        if !self.account.kind.is_own() {
+            return None;
+        }
+
+        let accounts = self.events.accounts.snapshot();
         let known = accounts.of_organisation(*organisation).next();
         known.map(|account| account.organisation.name.clone())
+    }
+}
+
+/// The attributes found for each searched value, which is in lower case.
+type AttributesByValue = HashMap<String, BTreeSet<AttributeRef>>;
+
+/// Adds each attribute of `event` to the searched values that it has, up to [`ATTRIBUTES_MAX`] for each value.
+fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) {
+    for portion in event.readable() {
+        for (_, fields) in portion.attributes() {
+            let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
+            for spelling in spellings(text("type"), text("value")) {
+                if let Some(attributes) = matches.get_mut(&spelling.to_lowercase())
+                    && attributes.len() < ATTRIBUTES_MAX
+                    && let Some(attribute) = uuid_in(fields.get("uuid"))
+                {
+                    attributes.insert(AttributeRef { event: *portion.uuid(), attribute });
+                }
+            }
+        }
     }
 }
 

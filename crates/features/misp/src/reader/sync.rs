@@ -1,6 +1,7 @@
 //! What a connector needs to know to keep a server's copies of events up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint, ReadGrant, Unavailability, UnitHistory, Visibility};
 use cresset_hub::withdrawal::Class;
@@ -64,37 +65,62 @@ impl EventReader<'_> {
         &self,
         events: Option<&BTreeSet<ObjectUuid>>,
     ) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
-        let mut all = BTreeMap::new();
-        let mut add = |handle: Result<ObjectHandle, StoreError>| {
-            let handle = handle?;
-            let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(()) };
-            let version = handle.object.version.0;
-            let sightings = self.sightings_digest(&handle)?;
-            let fingerprint = EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 };
-            all.insert(handle.object.uuid, fingerprint);
-            Ok::<_, StoreError>(())
-        };
-        let ranges = match events {
-            Some(events) => {
-                events.iter().filter_map(|event| self.handle(event).transpose()).try_for_each(&mut add)?;
-                all.keys().map(|event| annotation_events(Some(event))).collect()
+        let mut fingerprints = BTreeMap::new();
+
+        let Some(events) = events else {
+            for handle in self.scan(&Query::default()) {
+                self.add_fingerprint(&handle?, &mut fingerprints)?;
             }
-            None => {
-                self.scan(&Query::default()).try_for_each(&mut add)?;
-                vec![annotation_events(None)]
-            }
+            self.add_annotation_digests(annotation_events(None), &mut fingerprints)?;
+            return Ok(fingerprints);
         };
-        for uuids in ranges {
-            let reader = self.for_event(uuids.start());
-            for handle in reader.scan(&Query { uuids, ..Query::default() }) {
-                let handle = handle?;
-                let Some((about, grant)) = reader.annotated_event(&handle)? else { continue };
-                let own = handle.object.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last));
-                let digest = (own ^ grant.digest()).wrapping_add(handle.object.version.0);
-                all.entry(about).and_modify(|event| event.annotations = event.annotations.wrapping_add(digest));
+
+        for event in events {
+            if let Some(handle) = self.handle(event)? {
+                self.add_fingerprint(&handle, &mut fingerprints)?;
             }
         }
-        Ok(all)
+
+        // The annotation events of one event have adjacent UUIDs, so each needs only a short scan.
+        let ranges: Vec<_> = fingerprints.keys().map(|event| annotation_events(Some(event))).collect();
+        for uuids in ranges {
+            self.add_annotation_digests(uuids, &mut fingerprints)?;
+        }
+        Ok(fingerprints)
+    }
+
+    /// Adds the fingerprint of an event, without its annotations, unless the event is hidden.
+    fn add_fingerprint(
+        &self,
+        handle: &ObjectHandle,
+        fingerprints: &mut BTreeMap<ObjectUuid, EventFingerprint>,
+    ) -> Result<(), StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(()) };
+        let version = handle.object.version.0;
+        let sightings = self.sightings_digest(handle)?;
+        let fingerprint = EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 };
+        fingerprints.insert(handle.object.uuid, fingerprint);
+        Ok(())
+    }
+
+    /// Mixes each visible annotation event in a range of UUIDs into the fingerprint of the event that it annotates.
+    fn add_annotation_digests(
+        &self,
+        uuids: RangeInclusive<ObjectUuid>,
+        fingerprints: &mut BTreeMap<ObjectUuid, EventFingerprint>,
+    ) -> Result<(), StoreError> {
+        let reader = self.for_event(uuids.start());
+        for handle in reader.scan(&Query { uuids, ..Query::default() }) {
+            let handle = handle?;
+            let Some((event, grant)) = reader.annotated_event(&handle)? else { continue };
+
+            let uuid_bits = handle.object.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last));
+            let digest = (uuid_bits ^ grant.digest()).wrapping_add(handle.object.version.0);
+            if let Some(fingerprint) = fingerprints.get_mut(&event) {
+                fingerprint.annotations = fingerprint.annotations.wrapping_add(digest);
+            }
+        }
+        Ok(())
     }
 
     /// The event that a visible annotation event refers to, and the account's read permission for the annotation event.
@@ -109,6 +135,7 @@ impl EventReader<'_> {
         let Some(event) = handle.map_or(Ok(None), |handle| self.content(&handle))? else {
             return Ok(EventContext::default());
         };
+
         let mut context = EventContext::default();
         let mut seen = BTreeSet::new();
         if with_own {
@@ -121,6 +148,7 @@ impl EventReader<'_> {
                 context.annotations.extend(own.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
             }
         }
+
         context.annotations.extend(self.annotations_of_others(ListingScope::Published, &event)?);
         Ok(context)
     }
@@ -134,8 +162,12 @@ impl EventReader<'_> {
         let holders: Vec<ObjectUuid> = changed.iter().flatten().copied().filter(is_annotation_event).collect();
         for holder in holders {
             let reader = self.for_event(&holder);
-            let about = reader.handle(&holder)?.map_or(Ok(None), |handle| reader.annotated_event(&handle))?;
-            changed.iter_mut().for_each(|changed| changed.extend(about.as_ref().map(|(event, _)| *event)));
+            if let Some(handle) = reader.handle(&holder)?
+                && let Some((event, _)) = reader.annotated_event(&handle)?
+                && let Some(changed) = &mut changed
+            {
+                changed.insert(event);
+            }
         }
         Ok((checkpoint, changed))
     }
@@ -143,19 +175,20 @@ impl EventReader<'_> {
     /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
     pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
-        let why = self.objects.unavailable(event)?;
-        if let (None, Some(handle)) = (why, self.handle(event)?) {
+        let reason = self.objects.unavailable(event)?;
+        if let (None, Some(handle)) = (reason, self.handle(event)?) {
             // Policy shows it, but it has no indicator left, or its format is not served any more.
             return Ok(matches!(self.visibility(&handle)?, Visibility::Hidden).then_some(Unavailability::Temporarily));
         }
-        if why != Some(Unavailability::Permanently) {
-            return Ok(why);
+        if reason != Some(Unavailability::Permanently) {
+            return Ok(reason);
         }
+
         let may_return = match self.events.withdrawals.class_of(event)? {
             Some(class) => class == Class::Error,
             None => self.objects.versions(event)?.last().is_some_and(|newest| newest.has_expired(self.now())),
         };
-        Ok(if may_return { Some(Unavailability::Temporarily) } else { why })
+        Ok(if may_return { Some(Unavailability::Temporarily) } else { reason })
     }
 
     /// The elements and tags of all versions of an event, to compare with a server's copy. Includes hidden ones: never serve it.
@@ -163,6 +196,7 @@ impl EventReader<'_> {
         if self.objects.versions(event)?.last().is_some_and(is_converted) {
             return Ok(KnownElements { converted: Some(*event), ..KnownElements::default() });
         }
+
         let UnitHistory { units, tags, has_gaps } = self.objects.unit_history(event)?;
         let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
         let mut elements: BTreeSet<ObjectUuid> = units.iter().map(portable_uuid).collect();

@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
 use cresset_interop::misp::server::in_seconds;
 use cresset_policy::ExportSurface;
@@ -64,7 +65,8 @@ impl LastFetch {
         Self::first(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
-    /// Computes the fetch after `previous`. `restricts_after` reports whether any version after the given one retracts something.
+    /// Chooses the timestamps with which to serve `state` to a server whose last fetch was `previous`.
+    /// `restricts_after` reports whether any version after the given one retracts something.
     pub(super) fn next(
         previous: Option<Self>,
         state: ServedState,
@@ -72,53 +74,82 @@ impl LastFetch {
         restricts_after: impl FnOnce(ObjectVersion) -> bool,
     ) -> Self {
         let Some(previous) = previous else { return Self::first(state) };
-        let before = previous.state;
-        let after = previous.timestamp.saturating_add(1);
-        let is_same_view = before.view == state.view || (before.view == Some(UNKNOWN_VIEW) && state.view.is_some());
-        if before.version == state.version && is_same_view {
-            let timestamp = if before.sightings == state.sightings { previous.timestamp } else { after };
+        let old_state = previous.state;
+        let min_timestamp = previous.timestamp.saturating_add(1);
+
+        // Unchanged content keeps its timestamp, unless there are new sightings to fetch.
+        let is_same_view =
+            old_state.view == state.view || (old_state.view == Some(UNKNOWN_VIEW) && state.view.is_some());
+        if old_state.version == state.version && is_same_view {
+            let timestamp = if old_state.sightings == state.sightings { previous.timestamp } else { min_timestamp };
             return Self { state, timestamp, ..previous };
         }
+
+        // An ordinary update keeps the author's timestamp. A retraction must win even if the server has edited its
+        // copy since, so it gets at least the current time.
         let version = in_seconds(state.version);
-        let fetched = in_seconds(before.version);
-        let overrides = state.view.is_none() || version < after || restricts_after(ObjectVersion(fetched));
-        let timestamp = if overrides { version.max(after).max(now) } else { version };
-        // If the server's copy is or was emptied, or policy changed, any element may be wrong there: give all a new timestamp.
-        let from =
-            if state.view.is_none() || before.view.is_none() || before.version == state.version { 0 } else { fetched };
+        let fetched_version = in_seconds(old_state.version);
+        let must_override =
+            state.view.is_none() || version < min_timestamp || restricts_after(ObjectVersion(fetched_version));
+        let timestamp = if must_override { version.max(min_timestamp).max(now) } else { version };
+
+        // If the server's copy is or was emptied, or policy changed, any element may be wrong there: give all a new
+        // timestamp.
+        let affects_all = state.view.is_none() || old_state.view.is_none() || old_state.version == state.version;
+        let restamp_from = if affects_all { 0 } else { fetched_version };
         // Once restamped, elements are ahead of the author's timestamps, so later updates must be restamped too.
-        let restamp = (overrides || previous.restamp.is_some()).then_some((from, timestamp));
-        // Versions that are finer than seconds can share `from`, so the server may not have been sent all of its deletions.
-        let was_sent = from == before.version && before.view != Some(UNKNOWN_VIEW);
-        let repeated = was_sent.then(|| previous.restamp.map_or(0, |(_, timestamp)| timestamp));
+        let needs_restamp = must_override || previous.restamp.is_some();
+        let restamp = if needs_restamp { Some((restamp_from, timestamp)) } else { None };
+
+        // Versions that are finer than seconds can share `restamp_from`, so the server may not have been sent all of
+        // its deletions.
+        let was_sent = restamp_from == old_state.version && old_state.view != Some(UNKNOWN_VIEW);
+        let previous_restamp = previous.restamp.map_or(0, |(_, timestamp)| timestamp);
+        let repeated = if was_sent { Some(previous_restamp) } else { None };
+
         Self { state, timestamp, restamp, repeated }
     }
 }
 
 type LastFetchDecoder = fn(&[u8]) -> Option<LastFetch>;
 
-impl EventReader<'_> {
-    pub(crate) fn fetches(&self) -> Result<LastFetches, StoreError> {
-        let mut all = HashMap::new();
-        let by_version = |bytes: &[u8]| Some(LastFetch::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
-        let tables: [(_, _, LastFetchDecoder); 2] = [
-            (&self.events.pulled, format!("{}/", self.account.id), by_version),
-            (&self.events.served, self.served_prefix(), decode),
-        ];
-        for (table, prefix, read) in tables {
-            let mut from = String::new();
-            loop {
-                let rows = table.range(&prefix, &from, PAGE)?;
-                let entry =
-                    |(event, bytes): &(String, Vec<u8>)| ObjectUuid::parse_hyphenated(event).ok().zip(read(bytes));
-                all.extend(rows.iter().filter_map(entry));
-                match rows.last() {
-                    Some((last, _)) if rows.len() == PAGE => from.clone_from(last),
-                    _ => break,
+impl LastFetches {
+    /// Adds the rows under `prefix`, which are keyed by event. Skips rows that cannot be decoded.
+    fn load_rows(
+        &mut self,
+        table: &KeyValueStore,
+        prefix: &str,
+        decode_row: LastFetchDecoder,
+    ) -> Result<(), StoreError> {
+        let mut from = String::new();
+        loop {
+            let rows = table.range(prefix, &from, PAGE)?;
+            for (event, bytes) in &rows {
+                if let Ok(event) = ObjectUuid::parse_hyphenated(event)
+                    && let Some(fetch) = decode_row(bytes)
+                {
+                    self.0.insert(event, fetch);
                 }
             }
+
+            match rows.last() {
+                Some((last, _)) if rows.len() == PAGE => from.clone_from(last),
+                _ => return Ok(()),
+            }
         }
-        Ok(LastFetches(all))
+    }
+}
+
+impl EventReader<'_> {
+    /// Loads the account's last fetch of every event.
+    pub(crate) fn fetches(&self) -> Result<LastFetches, StoreError> {
+        let mut fetches = LastFetches::default();
+
+        // Release 0.2.0 recorded only the pulled versions. A full record, where there is one, replaces them.
+        let from_last_version = |bytes: &[u8]| Some(LastFetch::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
+        fetches.load_rows(&self.events.pulled, &format!("{}/", self.account.id), from_last_version)?;
+        fetches.load_rows(&self.events.served, &self.served_prefix(), decode)?;
+        Ok(fetches)
     }
 
     /// The timestamp to list for an event; `None` if the account never fetched it. Detecting a retraction would require opening the
