@@ -96,6 +96,7 @@ fn unsigned(bytes: &[u8]) -> Vec<u8> {
     tlv(INTEGER, &[sign, digits])
 }
 
+/// Encodes one DER value: tag, length, and the concatenation of `parts`.
 fn tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let len: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = vec![tag];

@@ -23,10 +23,10 @@ impl HandoverKeyStore {
         Self { next, former }
     }
 
-    fn either<T>(&self, ask: impl Fn(&dyn KeyStore) -> Result<T, KeyStoreError>) -> Result<T, KeyStoreError> {
-        match ask(&*self.next) {
-            Err(KeyStoreError::NotFound { .. }) => ask(&*self.former),
-            answer => answer,
+    fn either<T>(&self, operation: impl Fn(&dyn KeyStore) -> Result<T, KeyStoreError>) -> Result<T, KeyStoreError> {
+        match operation(&*self.next) {
+            Err(KeyStoreError::NotFound { .. }) => operation(&*self.former),
+            result => result,
         }
     }
 }

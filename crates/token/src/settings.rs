@@ -58,7 +58,7 @@ pub struct Pkcs11Config {
     pub sessions: Option<u16>,
     /// Whether a running hub loads the module in a process of its own, so that a crash there does not end the hub. Other commands load
     /// it themselves.
-    #[serde(default = "isolated")]
+    #[serde(default = "default_isolated")]
     pub isolated: bool,
 }
 
@@ -83,7 +83,7 @@ impl fmt::Display for TokenSelector {
     }
 }
 
-fn isolated() -> bool {
+fn default_isolated() -> bool {
     true
 }
 

@@ -62,11 +62,13 @@ impl KeyDirectory {
             ErrorKind::NotFound => KeyStoreError::NotFound { name: name.as_str().to_owned() },
             _ => failed(&path, e),
         })?;
+
         let metadata = file.metadata().map_err(|e| failed(&path, e))?;
         check_mode(&path, &metadata)?;
         if metadata.len() > KEY_FILE_BYTES_MAX {
             return Err(KeyStoreError::BadKeyFile { path });
         }
+
         let mut bytes = Zeroizing::new(Vec::with_capacity(KEY_FILE_BYTES_MAX as usize));
         file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(|e| failed(&path, e))?;
         Ok(bytes)
@@ -83,12 +85,14 @@ impl KeyDirectory {
         if self.kind_of(name)?.is_some() {
             return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() });
         }
+
         let path = self.key_path(name, kind);
         let partial = path.with_extension("partial");
         let mut file = private().create(true).truncate(true).open(&partial).map_err(|e| failed(&partial, e))?;
         // A partial file left by a crash keeps the mode it was created with.
         file.set_permissions(Permissions::from_mode(0o600)).map_err(|e| failed(&partial, e))?;
         file.write_all(secret).and_then(|()| file.sync_all()).map_err(|e| failed(&partial, e))?;
+
         std::fs::rename(&partial, &path).map_err(|e| failed(&path, e))?;
         self.sync()
     }

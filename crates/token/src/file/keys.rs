@@ -60,6 +60,7 @@ impl KeyFiles {
         if self.directory.kind_of(name)?.is_some_and(|found| found != kind) {
             return Err(wrong_kind(name, kind));
         }
+
         let secret = unseal(self.directory.read(name, kind)?)?;
         let key = SoftwareKey::from_secret(kind, &secret)
             .ok_or_else(|| KeyStoreError::BadKeyFile { path: self.directory.key_path(name, kind) })?;

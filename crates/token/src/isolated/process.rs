@@ -79,49 +79,56 @@ impl SignerProcess {
         last_login: LastLogin,
         command: fn() -> Command,
     ) -> Result<(Self, OpenTokenResponse), SignerStartError> {
+        // Killed signers linger while their device hangs. Do not pile up more of them.
         if ENDING.load(Ordering::Relaxed) >= ENDING_MAX {
             return Err(SignerStartError::Lost);
         }
-        let cannot = |error: io::Error| {
-            let said = format!("cannot start the PKCS#11 helper process: {error}");
-            SignerStartError::Refused(KeyStoreError::Signer { said })
-        };
-        let (mut socket, theirs) = UnixStream::pair().map_err(cannot)?;
-        let process =
-            command().stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).spawn().map_err(cannot)?;
+
+        // The child's standard input is its end of the socket, and carries both requests and responses.
+        let (mut socket, child_socket) = UnixStream::pair().map_err(spawn_error)?;
+        let child_stdin = Stdio::from(OwnedFd::from(child_socket));
+        let process = command().stdin(child_stdin).stdout(Stdio::null()).spawn().map_err(spawn_error)?;
         let calls =
             Arc::new(PendingCalls { process: Mutex::new(Some(process)), waiting: Mutex::new(Some(BTreeMap::new())) });
-        let opened = open(&mut socket, config, pin, last_login);
-        let hearing = opened.and_then(|answer| {
-            let hearing = socket.try_clone().map_err(cannot)?;
-            hearing.set_read_timeout(None).map_err(cannot)?;
-            let heard = calls.clone();
-            let thread = std::thread::Builder::new().name("signer".into());
-            thread.spawn(move || heard.dispatch_responses(hearing)).map_err(cannot)?;
-            Ok(answer)
-        });
-        let opened = hearing.inspect_err(|_| calls.end())?;
-        let permits = Permits::new(opened.calls);
-        Ok((Self { socket: Mutex::new(socket), permits, calls, number: AtomicU64::new(1) }, opened))
+
+        // Dropping a `Child` leaves it running, so each failure from here on has to kill it.
+        let response = open(&mut socket, config, pin, last_login).inspect_err(|_| calls.end())?;
+        if let Err(error) = spawn_response_reader(&socket, &calls) {
+            calls.end();
+            return Err(spawn_error(error));
+        }
+
+        let permits = Permits::new(response.calls);
+        Ok((Self { socket: Mutex::new(socket), permits, calls, number: AtomicU64::new(1) }, response))
     }
 
+    /// Sends a request and waits for its response. The outer error is a lost process, the inner one a failed
+    /// operation.
     pub(super) fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame, KeyStoreError>, SignerLost> {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
-        let ready = encode(&SignerRequest { number, ..request }).and_then(|frame| Ok((frame, self.permits.take()?)));
-        let (frame, _permit) = match ready {
-            Ok(ready) => ready,
+        let frame = match encode(&SignerRequest { number, ..request }) {
+            Ok(frame) => frame,
             Err(error) => return Ok(Err(error)),
         };
-        let (sender, answer) = sync_channel(1);
-        self.calls.waiting().as_mut().ok_or(SignerLost)?.insert(number, sender);
-        let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
-        let answer = written.ok().and_then(|()| answer.recv_timeout(ANSWER_DEADLINE).ok());
-        let Some(answer) = answer else {
-            // The signer crashed or timed out.
-            self.calls.end();
-            return Err(SignerLost);
+        let _permit = match self.permits.take() {
+            Ok(permit) => permit,
+            Err(error) => return Ok(Err(error)),
         };
-        Ok(content(&answer))
+
+        // Register before sending, so that the reader thread knows where the response goes.
+        let (sender, receiver) = sync_channel(1);
+        self.calls.waiting().as_mut().ok_or(SignerLost)?.insert(number, sender);
+
+        let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
+        if written.is_ok()
+            && let Ok(response) = receiver.recv_timeout(ANSWER_DEADLINE)
+        {
+            return Ok(content(&response));
+        }
+
+        // The signer crashed or timed out.
+        self.calls.end();
+        Err(SignerLost)
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -154,6 +161,7 @@ impl PendingCalls {
         let Some(mut process) = self.process.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
         // It may have ended by itself.
         let _ = process.kill();
+
         ENDING.fetch_add(1, Ordering::Relaxed);
         let reap = move || {
             match process.wait() {
@@ -173,6 +181,22 @@ impl PendingCalls {
     }
 }
 
+/// Starts the thread that passes the signer's responses to their callers.
+fn spawn_response_reader(socket: &UnixStream, calls: &Arc<PendingCalls>) -> io::Result<()> {
+    let reader = socket.try_clone()?;
+    // The signer may be idle for any time. Each caller enforces its own deadline.
+    reader.set_read_timeout(None)?;
+
+    let calls = calls.clone();
+    std::thread::Builder::new().name("signer".into()).spawn(move || calls.dispatch_responses(reader))?;
+    Ok(())
+}
+
+fn spawn_error(error: io::Error) -> SignerStartError {
+    let message = format!("cannot start the PKCS#11 helper process: {error}");
+    SignerStartError::Refused(KeyStoreError::Signer { said: message })
+}
+
 /// Sends the token's configuration, then the PIN. If the previous login got no response, sends the PIN only if the token reports no
 /// failed attempt.
 fn open(
@@ -184,16 +208,23 @@ fn open(
     let lost = |_| SignerStartError::Lost;
     socket.set_read_timeout(Some(ANSWER_DEADLINE)).map_err(lost)?;
     socket.set_write_timeout(Some(ANSWER_DEADLINE)).map_err(lost)?;
-    write_frame(socket, &encode(&OpenTokenRequest::from(config)).map_err(SignerStartError::Refused)?).map_err(lost)?;
-    let tries = content(&read_frame(socket).map_err(lost)?).map_err(SignerStartError::Refused)?;
-    let tries = minicbor::decode(&tries).map_err(|_| SignerStartError::Refused(garbled()))?;
-    if (last_login, tries) == (LastLogin::Unanswered, FailedTries::Counted) {
+
+    let request = encode(&OpenTokenRequest::from(config)).map_err(SignerStartError::Refused)?;
+    write_frame(socket, &request).map_err(lost)?;
+    let status_frame = read_frame(socket).map_err(lost)?;
+    let status = content(&status_frame).map_err(SignerStartError::Refused)?;
+
+    // The unanswered login may have been the failed attempt. Repeating it could lock the token.
+    let tries: FailedTries = minicbor::decode(&status).map_err(|_| SignerStartError::Refused(garbled()))?;
+    if last_login == LastLogin::Unanswered && tries == FailedTries::Counted {
         return Err(SignerStartError::Refused(KeyStoreError::LoginUnanswered));
     }
+
+    // From here on, errors record that the token may have seen the PIN.
     write_frame(socket, pin.expose().as_bytes()).map_err(|_| SignerStartError::LostWithPin)?;
-    let opened = content(&read_frame(socket).map_err(|_| SignerStartError::LostWithPin)?);
-    minicbor::decode(&opened.map_err(SignerStartError::RefusedWithPin)?)
-        .map_err(|_| SignerStartError::RefusedWithPin(garbled()))
+    let login_frame = read_frame(socket).map_err(|_| SignerStartError::LostWithPin)?;
+    let response = content(&login_frame).map_err(SignerStartError::RefusedWithPin)?;
+    minicbor::decode(&response).map_err(|_| SignerStartError::RefusedWithPin(garbled()))
 }
 
 fn content(frame: &Frame) -> Result<Frame, KeyStoreError> {

@@ -50,12 +50,15 @@ pub enum ServeError {
 pub fn serve() -> Result<(), ServeError> {
     // A core file of this process would hold the PIN and what the module keeps of the keys.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(io::Error::from)?;
+
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.peer_addr().map_err(|_| ServeError::NotStartedByHub)?;
     // Programs started by the vendor's module must not inherit the hub's socket or keep it open.
     dup2_stdin(File::open("/dev/null")?).map_err(io::Error::from)?;
-    let opening: OpenTokenRequest = minicbor::decode(&read_frame(&mut socket)?).map_err(|_| ServeError::Garbled)?;
-    let config = Pkcs11Config::from(opening);
+
+    let request: OpenTokenRequest = minicbor::decode(&read_frame(&mut socket)?).map_err(|_| ServeError::Garbled)?;
+    let config = Pkcs11Config::from(request);
+
     // The PIN is asked for only once the module works: one that hangs or crashes at its start never gets to see it.
     tell(&mut socket, Pkcs11KeyStore::look(&config).and_then(|tries| encode(&tries)))?;
     let pin = pin(&mut socket)?;
@@ -63,18 +66,25 @@ pub fn serve() -> Result<(), ServeError> {
         Ok(store) => store,
         Err(error) => return tell(&mut socket, Err(error)),
     };
+
     let workers = store.sessions().clamp(1, WORKERS_MAX);
-    let opened = OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers };
-    tell(&mut socket, encode(&opened))?;
+    let response = OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers };
+    tell(&mut socket, encode(&response))?;
+    run_workers(store, socket, workers)
+}
+
+/// Serves calls on `workers` threads, and returns as soon as one of them loses the hub.
+fn run_workers(store: Pkcs11KeyStore, socket: UnixStream, workers: u16) -> Result<(), ServeError> {
     let signer = Arc::new(SignerServer { store, calls: Mutex::new(socket.try_clone()?), answers: Mutex::new(socket) });
-    let (ended, end) = sync_channel(1);
+    let (exit_sender, exit_receiver) = sync_channel(1);
     for _ in 0..workers {
         let signer = signer.clone();
-        let ended = ended.clone();
-        std::thread::Builder::new().name("signer".into()).spawn(move || signer.work(&ended))?;
+        let exit_sender = exit_sender.clone();
+        std::thread::Builder::new().name("signer".into()).spawn(move || signer.work(&exit_sender))?;
     }
+
     // An error means that all workers have exited, so stop in either case.
-    let _ = end.recv();
+    let _ = exit_receiver.recv();
     Ok(())
 }
 
@@ -112,28 +122,35 @@ impl SignerServer {
         Ok(write_frame(&mut *self.answers.lock().unwrap_or_else(PoisonError::into_inner), &answer)?)
     }
 
+    /// Performs one operation on the token. Returns the key, signature or secret, or no bytes if the operation has
+    /// no result.
     fn act(&self, request: &SignerRequest<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let store = &self.store;
         let name = &KeyName::new(request.name)?;
         let content = request.content;
+
         let bytes = match request.action {
             KeyOperation::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::MlDsa87) => store.generate_ml_dsa_87(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::Wrapping) => store.generate_wrapping(name).map(|()| Vec::new())?,
+
             KeyOperation::Public(KeyKind::P384) => store.p384(name)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::MlDsa65) => store.ml_dsa_65(name)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::MlDsa87) => store.ml_dsa_87(name)?.as_bytes().to_vec(),
+
             KeyOperation::Sign(KeyKind::P384) => store.sign_p384(name, content)?.as_bytes().to_vec(),
             KeyOperation::Sign(KeyKind::MlDsa65) => store.sign_ml_dsa_65(name, content)?.as_bytes().to_vec(),
             KeyOperation::Sign(KeyKind::MlDsa87) => store.sign_ml_dsa_87(name, content)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::Wrapping) | KeyOperation::Sign(KeyKind::Wrapping) => {
                 return Err(KeyStoreError::Unsupported { what: "public key or signing for a wrapping key" });
             }
+
             KeyOperation::Wrap => store.wrap(name, request.context, content)?,
             KeyOperation::Unwrap => return store.unwrap(name, request.context, content),
             KeyOperation::Destroy => store.destroy(name).map(|()| Vec::new())?,
         };
+
         Ok(Zeroizing::new(bytes))
     }
 }

@@ -67,6 +67,7 @@ impl IsolatedKeyStore {
                 said: format!("the PKCS#11 module `{}` crashes or hangs when it is started", config.module.display()),
             },
         })?;
+
         let custody = if opened.has_pq_keys { PqCustody::Token } else { PqCustody::Software };
         let state = Mutex::new(SignerState { signer: Some(Arc::new(signer)), ..SignerState::default() });
         let config = config.clone();
@@ -87,6 +88,7 @@ impl IsolatedKeyStore {
                 tracing::error!("the token's module crashed or hung in its own process; starting it again");
                 continue;
             };
+
             let mut state = self.state();
             if state.backoff.has_failed() {
                 tracing::info!("the token's module works again");
@@ -96,15 +98,19 @@ impl IsolatedKeyStore {
             drop(state);
             return answer;
         }
+
         Err(KeyStoreError::Unavailable { retry_after: self.state().backoff.close(Instant::now()) })
     }
 
     /// Returns the running signer or starts a new one. Concurrent callers wait.
     fn signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
         let mut state = self.state();
+
+        // Every new signer logs in, and repeating a wrong PIN would lock the token.
         if state.is_pin_refused {
             return Err(KeyStoreError::PinRefused);
         }
+
         if let Some(signer) = state.signer.as_ref().filter(|signer| !signer.has_ended()) {
             return Ok(signer.clone());
         }
@@ -112,39 +118,19 @@ impl IsolatedKeyStore {
             // The module may have been logging in again when it was lost.
             state.last_login = LastLogin::Unanswered;
         }
+
         if let Some(retry_after) = state.backoff.remaining(Instant::now()) {
             return Err(state.unavailable(retry_after));
         }
-        let fault = match SignerProcess::start(&self.config, &self.pin, state.last_login, self.command) {
+
+        match SignerProcess::start(&self.config, &self.pin, state.last_login, self.command) {
             Ok((signer, _)) => {
-                (state.last_login, state.is_pin_withheld) = (LastLogin::Answered, false);
-                return Ok(state.signer.insert(Arc::new(signer)).clone());
+                state.last_login = LastLogin::Answered;
+                state.is_pin_withheld = false;
+                Ok(state.signer.insert(Arc::new(signer)).clone())
             }
-            Err(fault) => fault,
-        };
-        if !state.backoff.has_failed() {
-            tracing::error!(?fault, "the token's module cannot be started again; trying every few seconds");
+            Err(fault) => Err(state.record_start_failure(&fault)),
         }
-        state.is_pin_withheld = matches!(fault, SignerStartError::Refused(KeyStoreError::LoginUnanswered));
-        let retry_after = match fault {
-            SignerStartError::RefusedWithPin(KeyStoreError::PinRefused | KeyStoreError::PinLocked) => {
-                state.is_pin_refused = true;
-                return Err(KeyStoreError::PinRefused);
-            }
-            SignerStartError::LostWithPin if state.last_login == LastLogin::Unanswered => {
-                tracing::error!(
-                    pause_s = LOGIN_PAUSE.as_secs(),
-                    "the token does not respond to logins; pausing login attempts"
-                );
-                state.backoff.close_for(Instant::now(), LOGIN_PAUSE)
-            }
-            SignerStartError::LostWithPin => {
-                state.last_login = LastLogin::Unanswered;
-                state.backoff.close(Instant::now())
-            }
-            _ => state.backoff.close(Instant::now()),
-        };
-        Err(state.unavailable(retry_after))
     }
 
     fn state(&self) -> MutexGuard<'_, SignerState> {
@@ -157,12 +143,12 @@ impl IsolatedKeyStore {
     }
 
     fn public(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
-        let known = (name.clone(), kind);
-        if let Some(key) = self.known().get(&known) {
+        let cache_key = (name.clone(), kind);
+        if let Some(key) = self.known().get(&cache_key) {
             return Ok(key.clone());
         }
         let key = self.call(KeyOperation::Public(kind), name, &[], &[])?.to_vec();
-        self.known().insert(known, key.clone());
+        self.known().insert(cache_key, key.clone());
         Ok(key)
     }
 
@@ -177,6 +163,37 @@ impl IsolatedKeyStore {
 }
 
 impl SignerState {
+    /// Decides when a signer may be started again after `fault`, and returns the error for the caller.
+    fn record_start_failure(&mut self, fault: &SignerStartError) -> KeyStoreError {
+        // Log only the first failure of a series.
+        if !self.backoff.has_failed() {
+            tracing::error!(?fault, "the token's module cannot be started again; trying every few seconds");
+        }
+        self.is_pin_withheld = matches!(fault, SignerStartError::Refused(KeyStoreError::LoginUnanswered));
+
+        let retry_after = match fault {
+            SignerStartError::RefusedWithPin(KeyStoreError::PinRefused | KeyStoreError::PinLocked) => {
+                self.is_pin_refused = true;
+                return KeyStoreError::PinRefused;
+            }
+            // The second unanswered login in a row. Each may count towards locking the token, so wait much longer.
+            SignerStartError::LostWithPin if self.last_login == LastLogin::Unanswered => {
+                tracing::error!(
+                    pause_s = LOGIN_PAUSE.as_secs(),
+                    "the token does not respond to logins; pausing login attempts"
+                );
+                self.backoff.close_for(Instant::now(), LOGIN_PAUSE)
+            }
+            SignerStartError::LostWithPin => {
+                self.last_login = LastLogin::Unanswered;
+                self.backoff.close(Instant::now())
+            }
+            _ => self.backoff.close(Instant::now()),
+        };
+
+        self.unavailable(retry_after)
+    }
+
     fn unavailable(&self, retry_after: Duration) -> KeyStoreError {
         if self.is_pin_withheld { KeyStoreError::LoginUnanswered } else { KeyStoreError::Unavailable { retry_after } }
     }

@@ -147,6 +147,7 @@ impl From<OpenTokenRequest> for Pkcs11Config {
 }
 
 impl From<&KeyStoreError> for WireKeyStoreError {
+    /// Keeps the variants that callers tell apart. Any other error crosses the socket as its message.
     fn from(error: &KeyStoreError) -> Self {
         match error {
             KeyStoreError::NotFound { name } => Self::NotFound(name.clone()),
@@ -162,6 +163,8 @@ impl From<&KeyStoreError> for WireKeyStoreError {
                 Self::Unavailable(u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX))
             }
             KeyStoreError::Busy => Self::Busy,
+
+            // `expected` is a static string, which the receiver can only rebuild from a `KeyKind`.
             KeyStoreError::WrongKind { name, expected } => {
                 match KeyKind::ALL.into_iter().find(|kind| kind.as_str() == *expected) {
                     Some(kind) => Self::WrongKind(name.clone(), kind),
@@ -204,19 +207,23 @@ pub(super) fn encode(message: &(impl Encode<()> + CborLen<()>)) -> Result<Frame,
     Ok(frame)
 }
 
-pub(super) fn write_frame(to: &mut impl Write, frame: &[u8]) -> io::Result<()> {
-    let len = u32::try_from(frame.len()).ok().filter(|_| frame.len() <= FRAME_BYTES_MAX);
-    to.write_all(&len.ok_or_else(too_long)?.to_be_bytes())?;
-    to.write_all(frame)
+pub(super) fn write_frame(writer: &mut impl Write, frame: &[u8]) -> io::Result<()> {
+    if frame.len() > FRAME_BYTES_MAX {
+        return Err(too_long());
+    }
+
+    let len = u32::try_from(frame.len()).map_err(|_| too_long())?;
+    writer.write_all(&len.to_be_bytes())?;
+    writer.write_all(frame)
 }
 
 /// Reads a frame; an end of the stream is an error like any other.
-pub(super) fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
+pub(super) fn read_frame(reader: &mut impl Read) -> io::Result<Frame> {
     let mut len = [0; 4];
-    from.read_exact(&mut len)?;
+    reader.read_exact(&mut len)?;
     let len = usize::try_from(u32::from_be_bytes(len)).ok().filter(|len| *len <= FRAME_BYTES_MAX);
     let mut frame = Zeroizing::new(vec![0; len.ok_or_else(too_long)?]);
-    from.read_exact(&mut frame)?;
+    reader.read_exact(&mut frame)?;
     Ok(frame)
 }
 

@@ -16,23 +16,22 @@ pub(crate) struct TokenCapabilities {
 }
 
 impl TokenCapabilities {
-    pub(crate) fn of(entered: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
-        let listed = entered.pkcs11().get_mechanism_list(slot)?;
-        let has = |mechanism: Mechanism<'_>| match mechanism {
+    pub(crate) fn of(module: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
+        let listed = module.pkcs11().get_mechanism_list(slot)?;
+        let supports = |mechanism: Mechanism<'_>| match mechanism {
             // cryptoki drops vendor-defined numbers from the list, so the token is asked for each of them.
-            Mechanism::VendorDefined(_) => {
-                match entered.pkcs11().get_mechanism_info(slot, mechanism.mechanism_type()) {
-                    Ok(_) => Ok(true),
-                    Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(false),
-                    Err(error) => Err(error),
-                }
-            }
+            Mechanism::VendorDefined(_) => match module.pkcs11().get_mechanism_info(slot, mechanism.mechanism_type()) {
+                Ok(_) => Ok(true),
+                Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(false),
+                Err(error) => Err(error),
+            },
             _ => Ok(listed.contains(&mechanism.mechanism_type())),
         };
+
         Ok(Self {
             ml_dsa: profile.ml_dsa == MlDsaUse::WhenListed
-                && has(profile.ml_dsa_signing())?
-                && has(profile.ml_dsa_generation())?,
+                && supports(profile.ml_dsa_signing())?
+                && supports(profile.ml_dsa_generation())?,
             needs_derived_keys: !listed.contains(&MechanismType::AES_GCM) && listed.contains(&MechanismType::AES_CBC),
         })
     }

@@ -10,6 +10,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// Exponential back-off after a failed recovery. During a pause, calls fail immediately.
 #[derive(Default)]
 pub(crate) struct Backoff {
+    /// The end of the last pause, and the length that the next one doubles.
     closed: Option<(Instant, Duration)>,
 }
 

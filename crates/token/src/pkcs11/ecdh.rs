@@ -66,14 +66,17 @@ impl WrappingSecret {
     pub(crate) fn recover_key(
         &self,
         session: &Session,
-        private: ObjectHandle,
-        token: &P384PublicKey,
+        private_key: ObjectHandle,
+        token_public_key: &P384PublicKey,
         point: &[u8],
     ) -> AttemptResult<Option<SoftwareKey>> {
         // A card that multiplies an invalid point can leak its private key.
         if ParsedPublicKey::try_from(UnparsedPublicKey::new(&ECDH_P384, point)).is_err() {
             return Ok(None);
         }
+
+        // The shared secret is combined with ours outside the token, so it is a readable object of this session
+        // only.
         let template = [
             Attribute::Class(ObjectClass::SECRET_KEY),
             Attribute::KeyType(KeyType::GENERIC_SECRET),
@@ -82,11 +85,13 @@ impl WrappingSecret {
             Attribute::Sensitive(false),
             Attribute::Extractable(true),
         ];
+
         let mechanism = Mechanism::Ecdh1Derive(Ecdh1DeriveParams::new(EcKdf::null(), point));
-        let object = session.derive_key(&mechanism, private, &template)?;
-        let shared = Zeroizing::new(bytes_of(session, object, AttributeType::Value)?);
+        let object = session.derive_key(&mechanism, private_key, &template)?;
+        let shared_secret = Zeroizing::new(bytes_of(session, object, AttributeType::Value)?);
         session.destroy_object(object)?;
-        Ok(Some(self.combine(&shared, point, token)?))
+
+        Ok(Some(self.combine(&shared_secret, point, token_public_key)?))
     }
 
     fn combine(&self, shared: &[u8], point: &[u8], token: &P384PublicKey) -> Result<SoftwareKey, KeyStoreError> {

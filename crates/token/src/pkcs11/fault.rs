@@ -103,6 +103,7 @@ pub(crate) fn code_name(error: &Error) -> String {
 /// The mildest recovery step that can help, or `None` if the request itself is invalid.
 pub(super) fn wanted(code: RvError) -> Option<RecoveryStep> {
     match code {
+        // The session, or a handle in it, is no longer usable.
         RvError::SessionClosed
         | RvError::SessionHandleInvalid
         | RvError::SessionCount
@@ -112,12 +113,16 @@ pub(super) fn wanted(code: RvError) -> Option<RecoveryStep> {
         | RvError::ObjectHandleInvalid
         | RvError::Cancel
         | RvError::FunctionCanceled => Some(RecoveryStep::NewSession),
+
         RvError::UserNotLoggedIn => Some(RecoveryStep::LogIn),
+
+        // The module has lost the device or its own state.
         RvError::CryptokiNotInitialized
         | RvError::TokenNotPresent
         | RvError::TokenNotRecognized
         | RvError::DeviceRemoved
         | RvError::SlotIdInvalid => Some(RecoveryStep::Initialise),
+
         // Unspecific codes: kryoptic reports a logout this way, and SoftHSM lost storage. Try every step in turn.
         RvError::GeneralError
         | RvError::FunctionFailed
@@ -126,12 +131,13 @@ pub(super) fn wanted(code: RvError) -> Option<RecoveryStep> {
         | RvError::HostMemory
         | RvError::VendorDefined(_)
         | RvError::UnknownErrorCode(_) => Some(RecoveryStep::NewSession),
+
         _ => None,
     }
 }
 
-fn above(rung: RecoveryStep) -> Option<RecoveryStep> {
-    match rung {
+fn above(step: RecoveryStep) -> Option<RecoveryStep> {
+    match step {
         RecoveryStep::AsIs => Some(RecoveryStep::NewSession),
         RecoveryStep::NewSession => Some(RecoveryStep::LogIn),
         RecoveryStep::LogIn => Some(RecoveryStep::Initialise),

@@ -88,17 +88,20 @@ fn free_slot(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> Attem
 fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResult<InitialisedToken> {
     let selector = TokenSelector::Label(request.label.to_owned());
     let slot = free_slot(entered, request.slot, request.label)?;
+
     // A user PIN that is refused after C_InitToken would leave a token that has a label and cannot be used.
     let shortest = entered.pkcs11().get_token_info(slot)?.min_pin_length();
     if shortest <= PIN_BYTES_MAX && request.user_pin.expose().len() < shortest {
         return Err(KeyStoreError::Token { code: format!("a PIN needs at least {shortest} characters") }.into());
     }
+
     entered.pkcs11().init_token(slot, &auth(request.so_pin), request.label)?;
     let slot = find_token(entered, &selector)?;
     let session = entered.pkcs11().open_rw_session(slot)?;
     session.login(UserType::So, Some(&auth(request.so_pin)))?;
     session.init_pin(&auth(request.user_pin))?;
     session.logout()?;
+
     let serial = entered.pkcs11().get_token_info(slot)?.serial_number().to_owned();
     Ok(InitialisedToken { slot: slot.id(), serial })
 }
@@ -112,6 +115,7 @@ fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> AttemptResult<S
         }
         return Ok(slot);
     }
+
     for slot in entered.pkcs11().get_slots_with_token()? {
         if !entered.pkcs11().get_token_info(slot)?.token_initialized() {
             return Ok(slot);

@@ -104,7 +104,7 @@ impl KeyCache {
 
     fn get(&self, epoch: LoginEpoch, name: &KeyName) -> Option<TokenKey> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.get(name).filter(|(of, _)| *of == epoch).map(|(_, key)| key.clone())
+        found.get(name).filter(|(key_epoch, _)| *key_epoch == epoch).map(|(_, key)| key.clone())
     }
 
     fn put(&self, epoch: LoginEpoch, name: &KeyName, key: TokenKey) {
@@ -137,37 +137,24 @@ impl TokenCall<'_> {
         Ok(!objects(self, name)?.is_empty())
     }
 
-    /// Makes a key, unless the name is taken.
+    /// Generates a key on the token, unless the name is taken. Destroys it again if it fails the checks of a
+    /// lookup.
     pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
         if self.exists(name)? {
             return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
         }
+
+        // Private keys are invisible without a login, so only a login shows that the name is really free.
         logged_in(self.session)?;
+
+        // A card with fixed key slots can only hold the keys for which its profile names one.
         if !profile.key_ids.is_empty() && !profile.key_ids.contains_key(name.as_str()) {
             let reason = format!("`key_ids` has no entry for the key `{}`; give it a free slot", name.as_str());
             return Err(KeyStoreError::BadProfile { path: profile.name.as_str().into(), reason }.into());
         }
-        let label = name.as_str().as_bytes().to_vec();
-        let common = vec![Attribute::Token(true), Attribute::Label(label), Attribute::Id(self.keys.id(name))];
-        let public = public_template(common.clone(), kind);
-        let private = private_template(common, kind, profile);
-        match kind {
-            KeyKind::P384 => self.session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).map(drop)?,
-            KeyKind::MlDsa65 | KeyKind::MlDsa87 => {
-                self.session.generate_key_pair(&profile.ml_dsa_generation(), &public, &private).map(drop)?;
-            }
-            KeyKind::Wrapping if profile.wrapping_secret.is_some() => {
-                self.session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private).map(drop)?;
-            }
-            KeyKind::Wrapping => {
-                match self.session.generate_key(&Mechanism::AesKeyGen, &private).map_err(AttemptError::from) {
-                    Err(fault) if fault.is_unsupported() => {
-                        return Err(KeyStoreError::Unsupported { what: NO_AES_GENERATION }.into());
-                    }
-                    result => result.map(drop)?,
-                }
-            }
-        }
+
+        self.generate_objects(name, kind, profile)?;
+
         // Read the key back to check that the token honoured the template.
         match self.key(name, kind) {
             Err(AttemptError::Final(error)) => {
@@ -175,6 +162,32 @@ impl TokenCall<'_> {
                 Err(AttemptError::Final(error))
             }
             other => other.map(drop),
+        }
+    }
+
+    /// Has the token generate the key pair, or the secret key, that a key of this kind consists of.
+    fn generate_objects(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
+        let label = name.as_str().as_bytes().to_vec();
+        let common = vec![Attribute::Token(true), Attribute::Label(label), Attribute::Id(self.keys.id(name))];
+        let public = public_template(common.clone(), kind);
+        let private = private_template(common, kind, profile);
+
+        let mechanism = match kind {
+            KeyKind::P384 => Mechanism::EccKeyPairGen,
+            KeyKind::MlDsa65 | KeyKind::MlDsa87 => profile.ml_dsa_generation(),
+            // A token without AES wraps by ECDH, with a P-384 key.
+            KeyKind::Wrapping if profile.wrapping_secret.is_some() => Mechanism::EccKeyPairGen,
+            KeyKind::Wrapping => return self.generate_aes_key(&private),
+        };
+        self.session.generate_key_pair(&mechanism, &public, &private)?;
+        Ok(())
+    }
+
+    fn generate_aes_key(&self, template: &[Attribute]) -> AttemptResult<()> {
+        match self.session.generate_key(&Mechanism::AesKeyGen, template).map_err(AttemptError::from) {
+            Ok(_) => Ok(()),
+            Err(fault) if fault.is_unsupported() => Err(KeyStoreError::Unsupported { what: NO_AES_GENERATION }.into()),
+            Err(fault) => Err(fault),
         }
     }
 
@@ -200,10 +213,12 @@ impl TokenCall<'_> {
     }
 }
 
+/// Looks a key up on the token, and checks that it is the only one of its name and cannot be extracted.
 fn find(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
     let session = call.session;
     let secret = objects_of(call, name, ObjectClass::SECRET_KEY)?;
     let private = objects_of(call, name, ObjectClass::PRIVATE_KEY)?;
+
     let (handle, public) = match (private.as_slice(), secret.as_slice()) {
         ([], []) => {
             logged_in(session)?;
@@ -218,6 +233,7 @@ fn find(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
         ([], [handle]) => (*handle, wrapping_half(session, name, *handle)?),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
+
     check_protection(session, name, handle)?;
     Ok(TokenKey { handle, public })
 }
@@ -236,10 +252,12 @@ fn public_half(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenPubli
         [] => return Err(faulty()),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
+
     if key_type(session, object)? == Some(KeyType::EC) {
         let value = bytes_of(session, object, AttributeType::EcPoint)?;
         return ec_point(&value).map(TokenPublicKey::P384).ok_or_else(faulty);
     }
+
     let value = bytes_of(session, object, AttributeType::Value)?;
     if let Ok(key) = MlDsa65PublicKey::try_from(value.as_slice()) {
         return Ok(TokenPublicKey::MlDsa65(key));
@@ -315,10 +333,12 @@ fn public_template(mut template: Vec<Attribute>, kind: KeyKind) -> Vec<Attribute
 
 fn private_template(mut template: Vec<Attribute>, kind: KeyKind, profile: &DeviceProfile) -> Vec<Attribute> {
     template.extend([Attribute::Private(true), Attribute::Sensitive(true), Attribute::Extractable(false)]);
+
     if kind == KeyKind::Wrapping && profile.wrapping_secret.is_some() {
         template.extend([Attribute::Sign(false), Attribute::Derive(true)]);
         return template;
     }
+
     if kind == KeyKind::Wrapping {
         // Allow only data encryption: with CKA_WRAP, this key could be used to export the token's other keys.
         template.push(Attribute::ValueLen(WRAPPING_KEY_BYTES.into()));
@@ -327,6 +347,7 @@ fn private_template(mut template: Vec<Attribute>, kind: KeyKind, profile: &Devic
         template.extend(profile.keeps(OptionalAttribute::Unwrap).then_some(Attribute::Unwrap(false)));
         return template;
     }
+
     template.push(Attribute::Sign(true));
     if kind == KeyKind::P384 {
         // Key separation: a signing key must not be usable for key agreement.

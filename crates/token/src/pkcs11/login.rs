@@ -63,28 +63,33 @@ impl Login {
     }
 
     /// Returns the slot and epoch, first logging in unless already logged in since the module was last initialised.
-    pub(crate) fn ensure(&self, entered: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        match &state.standing {
+    pub(crate) fn ensure(&self, module: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
+        let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        match &tracker.standing {
             LoginState::Refused => return Err(AttemptError::Final(KeyStoreError::PinRefused)),
-            LoginState::In { epoch, slot, .. } if epoch.generation == entered.generation() => {
+            LoginState::In { epoch, slot, .. } if epoch.generation == module.generation() => {
                 return Ok((*slot, *epoch));
             }
             _ => {}
         }
-        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut state.standing, LoginState::Out)
-            && generation == entered.generation()
+
+        // The anchor is an idle session that keeps a login alive. Its handle is void if the module was
+        // re-initialised since.
+        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut tracker.standing, LoginState::Out)
+            && generation == module.generation()
         {
             // Before logging in: if this is the token's last session, closing it logs out. It may be gone already.
             let _ = anchor.close();
         }
-        let slot = find_token(entered, &self.selector)?;
-        let anchor = entered.pkcs11().open_rw_session_no_drop(slot)?;
-        let fault = match self.log_in(entered, slot, &anchor) {
+
+        let slot = find_token(module, &self.selector)?;
+        let anchor = module.pkcs11().open_rw_session_no_drop(slot)?;
+        let fault = match self.log_in(module, slot, &anchor) {
             Ok(LoginOutcome::LoggedIn) => None,
             Ok(LoginOutcome::NotAsked(error)) => Some(AttemptError::Token(error)),
             Ok(LoginOutcome::Refused(error)) => {
-                state.standing = LoginState::Refused;
+                // Remember this for good, because further attempts could lock the token.
+                tracker.standing = LoginState::Refused;
                 Some(AttemptError::Final(error))
             }
             Err(fault) => Some(fault),
@@ -94,9 +99,10 @@ impl Login {
             let _ = anchor.close();
             return Err(fault);
         }
-        state.logins += 1;
-        let epoch = LoginEpoch { generation: entered.generation(), login: state.logins };
-        state.standing = LoginState::In { epoch, slot, anchor };
+
+        tracker.logins += 1;
+        let epoch = LoginEpoch { generation: module.generation(), login: tracker.logins };
+        tracker.standing = LoginState::In { epoch, slot, anchor };
         Ok((slot, epoch))
     }
 
@@ -130,6 +136,8 @@ impl Login {
 fn judge(result: Result<(), Error>) -> LoginOutcome {
     match result {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => LoginOutcome::LoggedIn,
+
+        // The call failed before it reached the token.
         Err(
             error @ Error::Pkcs11(
                 RvError::SessionClosed
@@ -140,6 +148,7 @@ fn judge(result: Result<(), Error>) -> LoginOutcome {
                 _,
             ),
         ) => LoginOutcome::NotAsked(error),
+
         Err(Error::Pkcs11(RvError::PinLocked, _)) => LoginOutcome::Refused(KeyStoreError::PinLocked),
         Err(error) => {
             tracing::error!(
@@ -158,10 +167,12 @@ pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) ->
         let selector = format!("{selector}; the module has {}", tokens_present(entered, &slots));
         AttemptError::NoToken(KeyStoreError::NoToken { selector })
     };
+
     let label = match selector {
         TokenSelector::Slot(id) => return slots.iter().copied().find(|slot| slot.id() == *id).ok_or_else(missing),
         TokenSelector::Label(label) => label,
     };
+
     // Skip slots that return an error, so that the others stay usable.
     let labelled = |slot: &Slot| entered.pkcs11().get_token_info(*slot).is_ok_and(|token| token.label() == label);
     let mut found = slots.iter().copied().filter(labelled);

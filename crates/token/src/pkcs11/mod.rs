@@ -82,17 +82,23 @@ impl Pkcs11KeyStore {
                 "Cresset has not been tested with this kind of token; run `cresset-pki token doctor` before you rely on it"
             );
         }
+
         let ecdh_secret = WrappingSecret::read(config, &profile)?;
         let login = Login::new(config.token.clone(), pin);
         let sessions = config.sessions.unwrap_or(profile.sessions);
         let token = Token::new(module, login, sessions, KeyCache::new(&profile));
+
+        // An empty operation forces the login, so that a wrong PIN is reported now.
         token.run_once(|_| Ok(()))?;
+
+        // ML-DSA keys live in wrapped files if the token lacks ML-DSA, or lacked it when they were generated.
         let wrapped_keys = match &config.software_keys {
             Some(directory) if !abilities.ml_dsa || has_wrapped_keys(&token, directory)? => {
                 Some(KeyFiles::open(directory)?)
             }
             _ => None,
         };
+
         Ok(Self { token, profile, sessions, abilities, wrapped_keys, ecdh_secret })
     }
 
@@ -100,7 +106,7 @@ impl Pkcs11KeyStore {
     pub(crate) fn look(config: &Pkcs11Config) -> Result<FailedTries, KeyStoreError> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
         let entered = module.enter();
-        let look = || {
+        let check = || {
             let (profile, _) = survey(&entered, config)?;
             WrappingSecret::read(config, &profile)?;
             let token = entered.pkcs11().get_token_info(find_token(&entered, &config.token)?)?;
@@ -109,7 +115,7 @@ impl Pkcs11KeyStore {
             }
             Ok(if token.user_pin_count_low() { FailedTries::Counted } else { FailedTries::Clear })
         };
-        look().map_err(AttemptError::into_error)
+        check().map_err(AttemptError::into_error)
     }
 
     /// Maximum number of concurrent operations.
@@ -126,29 +132,31 @@ impl Pkcs11KeyStore {
         self.token.run(|call| call.generate(name, kind, &self.profile))
     }
 
+    /// Generates an ML-DSA key: on the token if it can, or else in a file that a key of the token encrypts.
     fn generate_pq(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
-        match &self.wrapped_keys {
-            _ if self.abilities.ml_dsa => self.generate(name, kind),
-            None => Err(no_ml_dsa()),
-            Some(files) => {
-                self.token.run(|call| match call.key(name, kind) {
-                    Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
-                    Ok(_) | Err(AttemptError::Final(_)) => {
-                        Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
-                    }
-                    Err(fault) => Err(fault),
-                })?;
-                let wrapper = software_keys()?;
-                match self.generate_wrapping(&wrapper) {
-                    Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
-                    Err(error) => return Err(error),
-                }
-                let seal = |secret: Zeroizing<Vec<u8>>| {
-                    self.wrap(&wrapper, &software_context(name, kind), &secret).map(Zeroizing::new)
-                };
-                files.generate(name, kind, seal)
-            }
+        if self.abilities.ml_dsa {
+            return self.generate(name, kind);
         }
+        let Some(files) = &self.wrapped_keys else { return Err(no_ml_dsa()) };
+
+        // Files and token share their key names, so a token key of any kind makes this one a duplicate.
+        self.token.run(|call| match call.key(name, kind) {
+            Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
+            Ok(_) | Err(AttemptError::Final(_)) => {
+                Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
+            }
+            Err(fault) => Err(fault),
+        })?;
+
+        // One wrapping key protects all files. It is generated on first use.
+        let wrapping_key = software_keys()?;
+        match self.generate_wrapping(&wrapping_key) {
+            Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
+            Err(error) => return Err(error),
+        }
+
+        let context = software_context(name, kind);
+        files.generate(name, kind, |secret| self.wrap(&wrapping_key, &context, &secret).map(Zeroizing::new))
     }
 
     fn public(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
@@ -299,6 +307,7 @@ impl KeyStore for Pkcs11KeyStore {
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         check_wrap_lengths(context, secret)?;
         let is_unsupported = Cell::new(false);
+
         // Each method gets a call of its own, because a failure can leave an operation active in the session.
         let wrap = |method: WrapMethod| {
             self.token.run(|call| {
@@ -306,6 +315,7 @@ impl KeyStore for Pkcs11KeyStore {
                 wrapped.inspect_err(|fault| is_unsupported.set(fault.is_unsupported()))
             })
         };
+
         if !self.abilities.needs_derived_keys {
             let wrapped = wrap(WrapMethod::Gcm(self.profile.gcm_nonce));
             if !is_unsupported.get() {

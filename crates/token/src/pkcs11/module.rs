@@ -34,31 +34,32 @@ pub(crate) struct ModuleGuard<'a> {
 impl Module {
     /// Loads and initialises the module, or returns it if the process has it already.
     pub(crate) fn load(path: &Path, profile: Option<&str>) -> Result<Arc<Self>, KeyStoreError> {
-        let parameters = profile.map(DeviceProfile::named).transpose()?.and_then(|profile| profile.init_parameters);
-        let failed = |reason| KeyStoreError::Module { path: path.to_owned(), reason };
+        let parameters = match profile {
+            Some(name) => DeviceProfile::named(name)?.init_parameters,
+            None => None,
+        };
+        let module_error = |reason| KeyStoreError::Module { path: path.to_owned(), reason };
+
         // A bare name would be looked up in LD_LIBRARY_PATH, where an attacker could plant a module that steals the PIN.
         if !path.is_absolute() {
-            return Err(failed("the path is not absolute"));
+            return Err(module_error("the path is not absolute"));
         }
-        let path = path.canonicalize().map_err(|_| failed("no such file"))?;
+        let path = path.canonicalize().map_err(|_| module_error("no such file"))?;
+
+        // A process initialises a library only once, so all its users must agree on the parameters.
         let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(module) = loaded.get(&path) {
             if parameters.is_some() && parameters.as_deref() != module.parameters {
-                return Err(failed("this process already uses it with other `init_parameters`"));
+                return Err(module_error("this process already uses it with other `init_parameters`"));
             }
             return Ok(Arc::clone(module));
         }
-        let pkcs11 = Pkcs11::new(&path).map_err(|_| failed("not a PKCS#11 module"))?;
+
+        let pkcs11 = Pkcs11::new(&path).map_err(|_| module_error("not a PKCS#11 module"))?;
+        // Leaked, because the module may keep the pointer.
         let parameters = parameters.map(|text| &*Box::leak(text.into_boxed_c_str()));
-        initialise(&pkcs11, parameters).map_err(|error| {
-            failed(match (error, parameters) {
-                (_, Some(_)) => "C_Initialize failed; check `init_parameters` in the profile",
-                (Error::Pkcs11(RvError::ArgumentsBad, _), None) => {
-                    "C_Initialize needs parameters; use a profile with `init_parameters` (docs/reference/token-profiles.md)"
-                }
-                _ => "C_Initialize failed; check the module's own configuration",
-            })
-        })?;
+        initialise(&pkcs11, parameters).map_err(|error| module_error(explain_init_failure(&error, parameters)))?;
+
         let module = Arc::new(Self { pkcs11, parameters, generation: RwLock::new(1) });
         loaded.insert(path, Arc::clone(&module));
         Ok(module)
@@ -93,6 +94,16 @@ impl ModuleGuard<'_> {
 
     pub(crate) fn generation(&self) -> u64 {
         *self.generation
+    }
+}
+
+fn explain_init_failure(error: &Error, parameters: Option<&CStr>) -> &'static str {
+    match (error, parameters) {
+        (_, Some(_)) => "C_Initialize failed; check `init_parameters` in the profile",
+        (Error::Pkcs11(RvError::ArgumentsBad, _), None) => {
+            "C_Initialize needs parameters; use a profile with `init_parameters` (docs/reference/token-profiles.md)"
+        }
+        _ => "C_Initialize failed; check the module's own configuration",
     }
 }
 

@@ -37,18 +37,18 @@ impl Permit<'_> {
     /// Reuses an idle session on the first attempt, and opens a new one during recovery.
     pub(crate) fn session(
         &self,
-        entered: &ModuleGuard<'_>,
+        module: &ModuleGuard<'_>,
         slot: Slot,
         epoch: LoginEpoch,
-        rung: RecoveryStep,
+        step: RecoveryStep,
     ) -> AttemptResult<Session> {
-        if rung == RecoveryStep::AsIs
-            && let Some(session) = self.idle(entered, epoch)
+        if step == RecoveryStep::AsIs
+            && let Some(session) = self.idle(module, epoch)
         {
             return Ok(session);
         }
         // Not closed on drop: after re-initialisation its handle may refer to another session.
-        Ok(entered.pkcs11().open_rw_session_no_drop(slot)?)
+        Ok(module.pkcs11().open_rw_session_no_drop(slot)?)
     }
 
     /// Gives a working session back for reuse.
@@ -64,13 +64,13 @@ impl Permit<'_> {
         }
     }
 
-    fn idle(&self, entered: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
+    fn idle(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
         let mut idle = self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        while let Some((of, session)) = idle.pop() {
-            if of == epoch {
+        while let Some((session_epoch, session)) = idle.pop() {
+            if session_epoch == epoch {
                 return Some(session);
             }
-            self.discard(entered, of, session);
+            self.discard(module, session_epoch, session);
         }
         None
     }

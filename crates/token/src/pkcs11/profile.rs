@@ -158,6 +158,7 @@ fn read(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
     let mut text = String::new();
     let file = std::fs::File::open(path).and_then(|file| file.take(PROFILE_BYTES_MAX).read_to_string(&mut text));
     file.map_err(|source| KeyStoreError::File { path: path.to_owned(), source })?;
+
     let invalid = |reason: &str| KeyStoreError::BadProfile { path: path.to_owned(), reason: reason.to_owned() };
     let profile: DeviceProfile = toml::from_str(&text).map_err(|error| invalid(error.message()))?;
     for name in profile.key_ids.keys() {
@@ -167,6 +168,7 @@ fn read(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
     if profile.key_ids.values().collect::<BTreeSet<_>>().len() < profile.key_ids.len() {
         return Err(invalid("two keys in `key_ids` have the same id"));
     }
+
     // The signer process reads the secret again after each restart, without a terminal.
     match &profile.wrapping_secret {
         None | Some(PinSource::Credential(_)) => Ok(profile),

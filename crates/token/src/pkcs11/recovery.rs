@@ -44,36 +44,46 @@ impl Token {
         result
     }
 
+    /// Repeats the operation after ever stronger recovery steps, until it succeeds or no step is left that could
+    /// help.
     fn run_with_recovery<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
         if let Some(retry_after) = self.backoff().remaining(Instant::now()) {
             return Err(KeyStoreError::Unavailable { retry_after });
         }
+
         // Taken before the module is entered: waiting for a permit inside would stop a re-initialisation.
         let permit = self.pool.permit()?;
-        let mut rung = RecoveryStep::AsIs;
-        let mut seen = LoginEpoch::default();
-        loop {
-            match self.attempt(&permit, rung, &mut seen, &operation) {
+
+        let mut step = RecoveryStep::AsIs;
+        let mut last_epoch = LoginEpoch::default();
+        let fault = loop {
+            match self.attempt(&permit, step, &mut last_epoch, &operation) {
                 Ok(value) => {
-                    let mut backoff = self.backoff();
-                    if backoff.has_failed() {
-                        tracing::info!("the token works again");
-                        backoff.reset();
-                    }
+                    self.record_success();
                     return Ok(value);
                 }
-                Err(fault) => match fault.next(rung) {
-                    Some(next) => rung = next,
-                    None if fault.closes_store() => return Err(self.close(&fault)),
-                    None => {
-                        if let AttemptError::Vanished(name) = &fault {
-                            // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
-                            self.keys.forget(name);
-                        }
-                        return Err(fault.into_error());
-                    }
+                Err(fault) => match fault.next(step) {
+                    Some(next_step) => step = next_step,
+                    None => break fault,
                 },
             }
+        };
+
+        if fault.closes_store() {
+            return Err(self.close(&fault));
+        }
+        if let AttemptError::Vanished(name) = &fault {
+            // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
+            self.keys.forget(name);
+        }
+        Err(fault.into_error())
+    }
+
+    fn record_success(&self) {
+        let mut backoff = self.backoff();
+        if backoff.has_failed() {
+            tracing::info!("the token works again");
+            backoff.reset();
         }
     }
 
@@ -87,43 +97,52 @@ impl Token {
             .map_err(AttemptError::into_error)
     }
 
+    /// Takes one recovery step and then runs the operation once.
+    ///
+    /// `last_epoch` carries the login that an attempt used to the next attempt, which can then skip a recovery that
+    /// another thread has done in between.
     fn attempt<T>(
         &self,
         permit: &Permit<'_>,
-        rung: RecoveryStep,
-        seen: &mut LoginEpoch,
+        step: RecoveryStep,
+        last_epoch: &mut LoginEpoch,
         operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> AttemptResult<T> {
-        if rung > RecoveryStep::AsIs {
+        if step > RecoveryStep::AsIs {
             if self.backoff().has_failed() {
-                tracing::debug!(?rung, "trying the token again");
+                tracing::debug!(rung = ?step, "trying the token again");
             } else {
-                tracing::warn!(?rung, "recovering from a token failure");
+                tracing::warn!(rung = ?step, "recovering from a token failure");
             }
+            // A cached key handle may be what failed.
             self.keys.clear();
         }
-        match rung {
+
+        match step {
             RecoveryStep::AsIs | RecoveryStep::NewSession => {}
-            RecoveryStep::LogIn => self.login.forget(*seen),
-            RecoveryStep::Initialise => self.module.reinitialise(seen.generation)?,
+            RecoveryStep::LogIn => self.login.forget(*last_epoch),
+            RecoveryStep::Initialise => self.module.reinitialise(last_epoch.generation)?,
         }
-        let entered = self.module.enter();
-        seen.generation = entered.generation();
-        let (slot, epoch) = self.login.ensure(&entered)?;
-        *seen = epoch;
-        let session = permit.session(&entered, slot, epoch, rung)?;
+
+        // Record the generation first: the next attempt needs it even if the login fails.
+        let module = self.module.enter();
+        last_epoch.generation = module.generation();
+        let (slot, epoch) = self.login.ensure(&module)?;
+        *last_epoch = epoch;
+
+        let session = permit.session(&module, slot, epoch, step)?;
         let result = operation(&TokenCall { session: &session, keys: &self.keys, epoch });
         match &result {
             // A refused request leaves the session as good as new; anything else makes it suspect.
             Ok(_) | Err(AttemptError::Final(_)) => permit.keep(epoch, session),
-            Err(_) => permit.discard(&entered, epoch, session),
+            Err(_) => permit.discard(&module, epoch, session),
         }
         result
     }
 
     fn close(&self, fault: &AttemptError) -> KeyStoreError {
         let mut backoff = self.backoff();
-        let is_news = !backoff.has_failed();
+        let is_first_failure = !backoff.has_failed();
         let retry_after = backoff.close(Instant::now());
         drop(backoff);
         let code = match fault {
@@ -131,7 +150,7 @@ impl Token {
             AttemptError::NotLoggedIn => "not logged in".into(),
             AttemptError::Final(_) | AttemptError::NoToken(_) | AttemptError::Vanished(_) => "no such token".into(),
         };
-        if is_news {
+        if is_first_failure {
             tracing::error!(code, "the token cannot be recovered; failing closed, and trying again every few seconds");
         }
         KeyStoreError::Unavailable { retry_after }

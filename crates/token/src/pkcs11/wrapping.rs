@@ -67,22 +67,23 @@ pub(crate) enum WrappedSecret<'a> {
 }
 
 impl<'a> WrappedSecret<'a> {
-    /// Checks format and length.
+    /// Splits a wrapped secret into the parts of the format that its first byte names, and checks their lengths.
     pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self, KeyStoreError> {
-        let bad = || KeyStoreError::BadLength { len: wrapped.len() };
+        let length_error = || KeyStoreError::BadLength { len: wrapped.len() };
+
         match wrapped.split_first() {
             Some((&LONG_NONCE_FORMAT, rest)) => {
-                let (nonce, ciphertext) = rest.split_at_checked(LONG_NONCE_BYTES).ok_or_else(bad)?;
+                let (nonce, ciphertext) = rest.split_at_checked(LONG_NONCE_BYTES).ok_or_else(length_error)?;
                 let is_valid = (TAG_BYTES + 1..=TAG_BYTES + SECRET_BYTES_MAX).contains(&ciphertext.len());
-                if is_valid { Ok(Self::Gcm { nonce: nonce.to_vec(), ciphertext }) } else { Err(bad()) }
+                if is_valid { Ok(Self::Gcm { nonce: nonce.to_vec(), ciphertext }) } else { Err(length_error()) }
             }
             Some((&DERIVED_KEY_FORMAT, rest)) => {
-                let (salt, inner) = rest.split_first_chunk().ok_or_else(bad)?;
-                Ok(Self::DerivedKey { salt, inner: WrappedParts::parse(inner).map_err(|_| bad())? })
+                let (salt, inner) = rest.split_first_chunk().ok_or_else(length_error)?;
+                Ok(Self::DerivedKey { salt, inner: WrappedParts::parse(inner).map_err(|_| length_error())? })
             }
             Some((&ECDH_FORMAT, rest)) => {
-                let (point, inner) = rest.split_at_checked(P384PublicKey::LEN).ok_or_else(bad)?;
-                Ok(Self::Ecdh { point, inner: WrappedParts::parse(inner).map_err(|_| bad())? })
+                let (point, inner) = rest.split_at_checked(P384PublicKey::LEN).ok_or_else(length_error)?;
+                Ok(Self::Ecdh { point, inner: WrappedParts::parse(inner).map_err(|_| length_error())? })
             }
             _ => {
                 let parts = WrappedParts::parse(wrapped)?;
@@ -110,11 +111,11 @@ impl<'a> WrappingKey<'a> {
     }
 
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
-    pub(crate) fn wrap(&self, by: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
-        let wrapped = self.encrypt(by, context, secret)?;
+    pub(crate) fn wrap(&self, method: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
+        let wrapped = self.encrypt(method, context, secret)?;
         let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty(self.name, "ciphertext"))?;
         match self.decrypt(context, &parsed)? {
-            Some(again) if again.as_slice() == secret => Ok(wrapped),
+            Some(unwrapped) if unwrapped.as_slice() == secret => Ok(wrapped),
             _ => Err(faulty(self.name, "ciphertext")),
         }
     }
@@ -137,47 +138,52 @@ impl<'a> WrappingKey<'a> {
             .ok_or(KeyStoreError::Unsupported { what: "`wrapping_secret` in its profile, which its ECDH key needs" })
     }
 
-    fn encrypt(&self, by: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
-        let name = self.name;
-        let key = self.key.handle;
-        let in_software = |format: u8, header: &[u8], derived: SoftwareKey| -> AttemptResult<Vec<u8>> {
-            let inner = derived.wrap(context, secret).ok_or(KeyStoreError::Library { what: "wrapping" })??;
-            Ok([&[format], header, &inner].concat())
-        };
+    /// Encrypts a secret. An ECDH key has only one method, and ignores `method`.
+    fn encrypt(&self, method: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
         if let TokenPublicKey::Ecdh(public) = &self.key.public {
-            let (point, derived) = self.ecdh_secret()?.new_key(public)?;
-            return in_software(ECDH_FORMAT, &point, derived);
+            let (point, derived_key) = self.ecdh_secret()?.new_key(public)?;
+            let inner = wrap_in_software(&derived_key, context, secret)?;
+            return Ok([&[ECDH_FORMAT], point.as_slice(), &inner].concat());
         }
-        let gcm = |nonce: &mut [u8]| {
-            self.session.encrypt(&Mechanism::AesGcm(GcmParams::new(nonce, context, TAG_BITS.into())?), key, secret)
-        };
-        match by {
-            WrapMethod::Gcm(GcmNonce::Appended) => {
-                let output = gcm(&mut [])?;
-                // A token that appends nothing has encrypted with an empty nonce, the same for every secret.
-                match output.split_at_checked(secret.len() + TAG_BYTES) {
-                    Some((ciphertext, nonce)) if nonce.len() == LONG_NONCE_BYTES && nonce != [0; LONG_NONCE_BYTES] => {
-                        Ok([&[LONG_NONCE_FORMAT], nonce, ciphertext].concat())
-                    }
-                    _ => Err(faulty(name, "nonce")),
-                }
-            }
-            WrapMethod::Gcm(chosen_by) => {
-                // Zeros, because tokens that choose the nonce refuse a buffer with anything else in it.
-                let mut nonce = if chosen_by == GcmNonce::Token { UNWRITTEN } else { random_nonce()? };
-                let ciphertext = gcm(&mut nonce)?;
-                // A token that leaves the buffer alone would encrypt everything under one nonce, which gives the key away.
-                if nonce == UNWRITTEN {
-                    return Err(faulty(name, "nonce"));
-                }
-                Ok(WrappedParts { nonce, ciphertext: &ciphertext }.to_bytes())
-            }
+
+        match method {
+            WrapMethod::Gcm(nonce_mode) => self.encrypt_on_token(nonce_mode, context, secret),
             WrapMethod::DerivedKey => {
                 let mut salt = [0; SALT_BYTES];
                 fill(&mut salt).map_err(|_| KeyStoreError::Library { what: "random bytes" })?;
-                in_software(DERIVED_KEY_FORMAT, &salt, self.derive(&salt)?)
+                let inner = wrap_in_software(&self.derive(&salt)?, context, secret)?;
+                Ok([&[DERIVED_KEY_FORMAT], salt.as_slice(), &inner].concat())
             }
         }
+    }
+
+    /// Encrypts with the token's AES-GCM, and refuses the result if the token should have chosen a nonce and did not.
+    fn encrypt_on_token(&self, nonce_mode: GcmNonce, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
+        if nonce_mode == GcmNonce::Appended {
+            let output = self.encrypt_gcm(&mut [], context, secret)?;
+            // A token that appends nothing has encrypted with an empty nonce, the same for every secret.
+            return match output.split_at_checked(secret.len() + TAG_BYTES) {
+                Some((ciphertext, nonce)) if nonce.len() == LONG_NONCE_BYTES && nonce != [0; LONG_NONCE_BYTES] => {
+                    Ok([&[LONG_NONCE_FORMAT], nonce, ciphertext].concat())
+                }
+                _ => Err(faulty(self.name, "nonce")),
+            };
+        }
+
+        // Zeros, because tokens that choose the nonce refuse a buffer with anything else in it.
+        let mut nonce = if nonce_mode == GcmNonce::Token { UNWRITTEN } else { random_nonce()? };
+        let ciphertext = self.encrypt_gcm(&mut nonce, context, secret)?;
+
+        // A token that leaves the buffer alone would encrypt everything under one nonce, which gives the key away.
+        if nonce == UNWRITTEN {
+            return Err(faulty(self.name, "nonce"));
+        }
+        Ok(WrappedParts { nonce, ciphertext: &ciphertext }.to_bytes())
+    }
+
+    fn encrypt_gcm(&self, nonce: &mut [u8], context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Error> {
+        let mechanism = Mechanism::AesGcm(GcmParams::new(nonce, context, TAG_BITS.into())?);
+        self.session.encrypt(&mechanism, self.key.handle, secret)
     }
 
     /// Decrypts a wrapped secret. A wrong tag gives `None` if software checks it, and an error if the token does.
@@ -207,6 +213,7 @@ impl<'a> WrappingKey<'a> {
             Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => {}
             result => return Ok(Zeroizing::new(result?)),
         }
+
         let mut output = Zeroizing::new(Vec::with_capacity(SALT_BYTES));
         let mut previous = Zeroizing::new(vec![0_u8; BLOCK_BYTES]);
         for block in salt.chunks(BLOCK_BYTES) {
@@ -232,6 +239,10 @@ impl<'a> WrappingKey<'a> {
         let expanded = expanded.map_err(|_| KeyStoreError::Library { what: "key derivation" })?;
         Ok(SoftwareKey::Wrapping(LessSafeKey::new(UnboundKey::from(expanded))))
     }
+}
+
+fn wrap_in_software(key: &SoftwareKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    key.wrap(context, secret).ok_or(KeyStoreError::Library { what: "wrapping" })?
 }
 
 fn faulty(name: &KeyName, what: &'static str) -> AttemptError {

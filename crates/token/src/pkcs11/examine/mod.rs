@@ -38,6 +38,7 @@ impl TokenDiagnostics {
         let token = token.map_or_else(|| only_token(&entered), Ok).map_err(AttemptError::into_error)?;
         let quirks = super::profile(&entered, profile.as_deref()).map_err(AttemptError::into_error)?;
         drop(entered);
+
         let module = module.to_owned();
         let pin = PinSource::Prompt(PromptSource {});
         let config = Pkcs11Config { module, token, pin, profile, software_keys: None, sessions: None, isolated: false };
@@ -76,17 +77,18 @@ fn unreadable_token(entered: &ModuleGuard<'_>) -> Option<Slot> {
 }
 
 /// Selects a default token: the only initialised one, or else the first empty one.
-fn only_token(entered: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
+fn only_token(module: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
     let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
-    for slot in entered.pkcs11().get_slots_with_token()? {
-        tokens.extend(entered.pkcs11().get_token_info(slot).ok().map(|token| (slot, token)));
+    for slot in module.pkcs11().get_slots_with_token()? {
+        tokens.extend(module.pkcs11().get_token_info(slot).ok().map(|token| (slot, token)));
     }
-    let ready: Vec<_> = tokens.iter().filter(|(_, token)| token.token_initialized()).collect();
-    match (ready.as_slice(), tokens.first()) {
+
+    let initialised: Vec<_> = tokens.iter().filter(|(_, token)| token.token_initialized()).collect();
+    match (initialised.as_slice(), tokens.first()) {
         // Some modules give a token another slot with every start.
         ([(_, token)], _) if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
         ([(slot, _)], _) | ([], Some((slot, _))) => Ok(TokenSelector::Slot(slot.id())),
-        ([], None) => match unreadable_token(entered) {
+        ([], None) => match unreadable_token(module) {
             Some(slot) => Ok(TokenSelector::Slot(slot.id())),
             None => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
         },

@@ -13,9 +13,11 @@ use crate::pkcs11::profile::DeviceProfile;
 /// Size of a P-384 key as mechanisms count it.
 const P384_BITS: usize = 384;
 
-pub(super) fn checks(entered: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
-    let mut checks = vec![module(entered, profile)?];
-    match entered.pkcs11().get_token_info(slot) {
+/// Checks what the module reports about itself, the token in `slot` and its mechanisms. Needs no login.
+pub(super) fn checks(guard: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
+    let mut checks = vec![module(guard, profile)?];
+
+    match guard.pkcs11().get_token_info(slot) {
         Ok(token) if token.token_initialized() => {
             checks.extend([identity(slot, &token), pin(&token), sessions(&token, profile)]);
         }
@@ -26,15 +28,17 @@ pub(super) fn checks(entered: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProf
         }
         Err(error) => checks.push(failed_call("token", "C_GetTokenInfo", slot, &error)),
     }
-    match entered.pkcs11().get_mechanism_list(slot) {
-        Ok(listed) => checks.extend([
-            p384(entered, slot, &listed)
+
+    match guard.pkcs11().get_mechanism_list(slot) {
+        Ok(mechanisms) => checks.extend([
+            p384(guard, slot, &mechanisms)
                 .unwrap_or_else(|error| failed_call("p-384", "C_GetMechanismInfo", slot, &error)),
-            wrapping(&listed, profile),
-            ml_dsa(TokenCapabilities::of(entered, slot, profile)?),
+            wrapping(&mechanisms, profile),
+            ml_dsa(TokenCapabilities::of(guard, slot, profile)?),
         ]),
         Err(error) => checks.push(failed_call("mechanisms", "C_GetMechanismList", slot, &error)),
     }
+
     Ok(checks)
 }
 
@@ -53,6 +57,7 @@ fn module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenChe
         library.cryptoki_version(),
         profile.name
     );
+
     Ok(if profile.tested {
         TokenCheck::ok("module", finding)
     } else {
@@ -73,6 +78,7 @@ fn identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
         token.serial_number().trim(),
         slot.id()
     );
+
     if !token.token_initialized() {
         let remedy = "initialise it with `cresset-pki token init`";
         return TokenCheck::fail("token", format!("empty, in slot {}", slot.id()), remedy);
@@ -84,9 +90,11 @@ fn identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
     TokenCheck::ok("token", finding)
 }
 
-/// PKCS#11 reports the remaining PIN attempts only as three flags, not as a number.
+/// Checks that an unattended login is possible. PKCS#11 reports the remaining attempts only as three flags, not as
+/// a number.
 fn pin(token: &TokenInfo) -> TokenCheck {
     const BY_HAND: &str = "log in once by hand, with the right PIN: Cresset does not risk the last try";
+
     if !token.user_pin_initialized() {
         TokenCheck::fail("pin", "the token has no user PIN yet", "set one with the security officer's PIN")
     } else if token.user_pin_locked() {
@@ -112,17 +120,17 @@ fn pin(token: &TokenInfo) -> TokenCheck {
 fn sessions(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
     let wanted = u64::from(profile.sessions) + 1;
     match token.max_rw_session_count() {
-        Limit::Max(most) if most < 2 => TokenCheck::fail(
+        Limit::Max(limit) if limit < 2 => TokenCheck::fail(
             "sessions",
-            format!("{most} at a time"),
+            format!("{limit} at a time"),
             "Cresset needs two sessions: one to stay logged in and one for operations",
         ),
-        Limit::Max(most) if most < wanted => TokenCheck::warn(
+        Limit::Max(limit) if limit < wanted => TokenCheck::warn(
             "sessions",
-            format!("the token allows {most} concurrent sessions, but Cresset would use {wanted}"),
+            format!("the token allows {limit} concurrent sessions, but Cresset would use {wanted}"),
             "set `sessions` in the configuration to one less than the token has",
         ),
-        Limit::Max(most) => TokenCheck::ok("sessions", format!("{most} at a time")),
+        Limit::Max(limit) => TokenCheck::ok("sessions", format!("{limit} at a time")),
         Limit::Infinite | Limit::Unavailable => TokenCheck::ok("sessions", "no limit reported"),
     }
 }
@@ -134,11 +142,12 @@ fn p384(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Resu
     if let Some(missing) = missing(listed, &NEEDED) {
         return Ok(TokenCheck::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
     }
+
     for (mechanism, name) in NEEDED {
-        let most = entered.pkcs11().get_mechanism_info(slot, mechanism)?.max_key_size();
+        let max_bits = entered.pkcs11().get_mechanism_info(slot, mechanism)?.max_key_size();
         // Some modules report no key sizes.
-        if most != 0 && most < P384_BITS {
-            return Ok(TokenCheck::fail("p-384", format!("{name} supports at most {most} bits"), OTHER_DEVICE));
+        if max_bits != 0 && max_bits < P384_BITS {
+            return Ok(TokenCheck::fail("p-384", format!("{name} supports at most {max_bits} bits"), OTHER_DEVICE));
         }
     }
     Ok(TokenCheck::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))
@@ -152,6 +161,7 @@ fn wrapping(listed: &[MechanismType], profile: &DeviceProfile) -> TokenCheck {
         (MechanismType::AES_ECB, "CKM_AES_ECB"),
     ];
     const ECDH: [(MechanismType, &str); 1] = [(MechanismType::ECDH1_DERIVE, "CKM_ECDH1_DERIVE")];
+
     let usable: &[(MechanismType, &str)] = if profile.wrapping_secret.is_some() { &ECDH } else { &AES };
     let found: Vec<_> =
         usable.iter().filter(|(mechanism, _)| listed.contains(mechanism)).map(|(_, name)| *name).collect();

@@ -29,6 +29,7 @@ struct TestKeyNames {
     ml_dsa_87: KeyName,
 }
 
+/// Logs in, tests each kind of key with a temporary one, and destroys the temporary keys.
 pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
     let opened = TestKeyNames::new().and_then(|names| Ok((names, Pkcs11KeyStore::open(config, pin)?)));
     let (names, mut store) = match opened {
@@ -36,6 +37,7 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
         Err(error) => return vec![TokenCheck::fail("login", error.to_string(), remedy(&error))],
     };
     let mut checks = vec![TokenCheck::ok("login", "accepted")];
+
     // A key in a fixed slot has no name of its own, so it may be one that the card's owner needs.
     for name in names.all().into_iter().filter(|name| store.profile.key_ids.contains_key(name.as_str())) {
         if !matches!(store.token.run(|call| call.exists(name)), Ok(false)) {
@@ -44,9 +46,10 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
             return checks;
         }
     }
+
     // Remove keys left by an interrupted run.
-    let mut left = names.destroy(&store);
-    if left.is_ok() {
+    let mut cleanup = names.destroy(&store);
+    if cleanup.is_ok() {
         checks.push(p384(&mut store, &names.p384));
         checks.push(wrapping(&mut store, &names.wrapping));
         if store.abilities.ml_dsa {
@@ -54,9 +57,10 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
         }
         // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
         store.token.end_backoff();
-        left = names.destroy(&store);
+        cleanup = names.destroy(&store);
     }
-    checks.push(match left {
+
+    checks.push(match cleanup {
         Ok(()) => TokenCheck::ok("cleaning up", "the test keys were destroyed"),
         Err(error) => TokenCheck::warn(
             "cleaning up",
@@ -87,19 +91,12 @@ impl TestKeyNames {
     }
 }
 
+/// Generates a P-384 key and measures how fast it signs. Reports it if the token needs a different profile.
 fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     const CHECK: &str = "p-384 keys";
-    let made = store.generate_p384(name).map(drop).or_else(|error| {
-        store.profile.omit.push(OptionalAttribute::Derive);
-        store.destroy(name)?;
-        store.generate_p384(name).map(drop).map_err(|_| error)
-    });
-    let used = made.and_then(|()| {
-        let encoding = store.token.run(|call| call.point_encoding(name))?;
-        Ok((encoding, per_second(|| store.sign_p384(name, MESSAGE).map(drop))?))
-    });
-    let (encoding, rate) = match used {
-        Ok(used) => used,
+
+    let (encoding, rate) = match generate_and_time_p384(store, name) {
+        Ok(measurement) => measurement,
         Err(error) => return TokenCheck::fail(CHECK, error.to_string(), remedy(&error)),
     };
     let encoding = match encoding {
@@ -108,6 +105,7 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
         PointEncoding::Unknown => "EC points in an unknown encoding",
     };
     let finding = format!("generated, not extractable, {encoding}; {rate:.0} signatures a second, each verified");
+
     if store.profile.omit.contains(&OptionalAttribute::Derive) {
         let remedy = "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`";
         return TokenCheck::warn(CHECK, finding, remedy);
@@ -115,31 +113,37 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     speed(CHECK, finding, rate)
 }
 
-fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
-    let made = store.generate_wrapping(name).or_else(|error| {
-        store.profile.omit.extend([OptionalAttribute::Wrap, OptionalAttribute::Unwrap]);
+/// Generates a P-384 key. Returns the encoding of its public point, and its signatures per second.
+fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(PointEncoding, f64), KeyStoreError> {
+    if let Err(first_error) = store.generate_p384(name) {
+        // Some tokens refuse a template with CKA_DERIVE.
+        store.profile.omit.push(OptionalAttribute::Derive);
         store.destroy(name)?;
-        store.generate_wrapping(name).map_err(|_| error)
-    });
-    match made {
+        store.generate_p384(name).map_err(|_| first_error)?;
+    }
+
+    let encoding = store.token.run(|call| call.point_encoding(name))?;
+    let rate = per_second(|| store.sign_p384(name, MESSAGE).map(drop))?;
+    Ok((encoding, rate))
+}
+
+/// Generates a wrapping key, and wraps and unwraps a secret with it. Reports it if the token needs a different
+/// profile.
+fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
+    match generate_wrapping_with_retry(store, name) {
         Ok(()) => {}
         Err(error @ KeyStoreError::Unsupported { .. }) => return vendor_keys(store, &error),
         Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
     }
-    let profiled = store.profile.gcm_nonce;
-    let method = round_trip(store, name).or_else(|error| {
-        let mut others = [GcmNonce::Caller, GcmNonce::Token, GcmNonce::Appended].into_iter().filter(|n| *n != profiled);
-        let found = others.find_map(|other| {
-            store.profile.gcm_nonce = other;
-            round_trip(store, name).ok()
-        });
-        found.ok_or(error)
-    });
-    let finding = match method {
+
+    let configured_nonce = store.profile.gcm_nonce;
+    let finding = match find_working_nonce_mode(store, name) {
         Ok(method) => format!("generated, not extractable; wrapping uses {method}"),
         Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
     };
-    if store.profile.gcm_nonce != profiled {
+
+    // Both steps above adjust the profile until the token accepts it. Tell the operator what it took.
+    if store.profile.gcm_nonce != configured_nonce {
         let remedy = match store.profile.gcm_nonce {
             GcmNonce::Token => "the token chooses nonces itself: use a profile with `gcm_nonce = \"token\"`",
             GcmNonce::Appended => {
@@ -156,7 +160,37 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
             "the token refuses CKA_WRAP or CKA_UNWRAP: use a profile with `omit = [\"wrap\", \"unwrap\"]`";
         return TokenCheck::warn(WRAPPING_KEYS, finding, OMIT);
     }
+
     TokenCheck::ok(WRAPPING_KEYS, finding)
+}
+
+/// Generates a wrapping key. If that fails, tries again with a profile that omits CKA_WRAP and CKA_UNWRAP.
+fn generate_wrapping_with_retry(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
+    let Err(first_error) = store.generate_wrapping(name) else { return Ok(()) };
+
+    store.profile.omit.extend([OptionalAttribute::Wrap, OptionalAttribute::Unwrap]);
+    store.destroy(name)?;
+    store.generate_wrapping(name).map_err(|_| first_error)
+}
+
+/// Tries the profile's nonce mode and then the others. Leaves the one that works in the profile, and returns the method.
+fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+    let configured_mode = store.profile.gcm_nonce;
+    let first_error = match round_trip(store, name) {
+        Ok(method) => return Ok(method),
+        Err(error) => error,
+    };
+
+    for mode in [GcmNonce::Caller, GcmNonce::Token, GcmNonce::Appended] {
+        if mode == configured_mode {
+            continue;
+        }
+        store.profile.gcm_nonce = mode;
+        if let Ok(method) = round_trip(store, name) {
+            return Ok(method);
+        }
+    }
+    Err(first_error)
 }
 
 /// Tests the keys that the vendor's tool has to make on a token that cannot generate them.
@@ -182,12 +216,13 @@ fn round_trip(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, Ke
 
 fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
     const CHECK: &str = "ml-dsa keys";
-    let used = store.generate_ml_dsa_65(&names.ml_dsa_65).and_then(|_| {
+    let measurement = store.generate_ml_dsa_65(&names.ml_dsa_65).and_then(|_| {
         store.generate_ml_dsa_87(&names.ml_dsa_87)?;
         store.sign_ml_dsa_87(&names.ml_dsa_87, MESSAGE)?;
         per_second(|| store.sign_ml_dsa_65(&names.ml_dsa_65, MESSAGE).map(drop))
     });
-    match used {
+
+    match measurement {
         Ok(rate) => {
             let signing = format!("{rate:.0} signatures a second (ML-DSA-65), each verified");
             speed(CHECK, format!("ML-DSA-65 and -87 generated, not extractable; {signing}"), rate)
