@@ -110,7 +110,8 @@ pub(crate) struct CrlEntry {
     pub(crate) reason: RevocationReason,
 }
 
-/// A revocation list of the issuing CA for the next `days` (RFC 5280 section 5), DER.
+/// Signs a revocation list of the issuing CA that is valid for the next `days` (RFC 5280 section 5). Returns it as
+/// DER.
 pub(crate) fn revocation_list(
     issuing: &AuthorityKey<'_>,
     consortium: &str,
@@ -119,24 +120,26 @@ pub(crate) fn revocation_list(
     now: UnixSeconds,
     days: u64,
 ) -> Result<Vec<u8>> {
-    let moment = |at: u64| date_time_ymd(1970, 1, 1) + Duration::from_secs(at);
+    let to_date_time = |unix_seconds: u64| date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_seconds);
     let revoked = revoked.iter().map(|entry| RevokedCertParams {
         serial_number: SerialNumber::from_slice(&entry.serial),
-        revocation_time: moment(entry.at.0),
+        revocation_time: to_date_time(entry.at.0),
         reason_code: Some(entry.reason),
         invalidity_date: None,
     });
-    let list = CertificateRevocationListParams {
-        this_update: moment(now.0),
-        next_update: moment(now.0.saturating_add(days * DAY)),
+
+    let params = CertificateRevocationListParams {
+        this_update: to_date_time(now.0),
+        next_update: to_date_time(now.0.saturating_add(days * DAY)),
         crl_number: SerialNumber::from(number),
         issuing_distribution_point: None,
         revoked_certs: revoked.collect(),
         // Same method as in the issuing CA's certificate, so that the authority key identifier matches.
         key_identifier_method: KeyIdMethod::Sha256,
     };
+
     let issuer = authority_params(consortium, "issuing CA", 0);
-    let list = list.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.explain(error))?;
+    let list = params.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.explain(error))?;
     Ok(list.der().to_vec())
 }
 

@@ -85,10 +85,13 @@ pub(crate) fn check_issued(
     if tbs.issuer() != issuer_tbs.subject() {
         return Err(CertificateError::Issuer);
     }
+
+    // Only a CA may issue, and RFC 5280 requires it to mark that extension as critical.
     let constraints = issuer_tbs.get_extension::<BasicConstraints>().map_err(|_| CertificateError::NotAnAuthority)?;
     if !constraints.is_some_and(|(critical, constraints)| critical && constraints.ca) {
         return Err(CertificateError::NotAnAuthority);
     }
+
     for validity in [tbs.validity(), issuer_tbs.validity()] {
         let from = validity.not_before.to_unix_duration().as_secs();
         let until = validity.not_after.to_unix_duration().as_secs();
@@ -96,6 +99,7 @@ pub(crate) fn check_issued(
             return Err(CertificateError::Validity);
         }
     }
+
     let key = spki_key(issuer_tbs.subject_public_key_info())?;
     check_signature(certificate.signature_algorithm(), certificate.signature().raw_bytes(), &tbs.to_der()?, &key)
 }

@@ -62,23 +62,28 @@ enum RevocationReasonArgument {
     CessationOfOperation,
 }
 
+/// Adds the certificates named by `--revoke` to the revoked ones, and signs and writes the next revocation list.
 pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let path = arguments.authority.ceremony.join(FILE);
+
     // Concurrent runs would extend the same list, and one's revocations would be lost.
-    let _alone = files::lock(&arguments.authority.ceremony)?;
+    let _directory_lock = files::lock(&arguments.authority.ceremony)?;
     let now = clock::now();
     let mut revoked = all_revoked(&authority)?;
     let mut added = Vec::new();
-    for text in &arguments.revoke {
-        for serial in serials(text, &chain.current(), &authority)? {
+
+    // A certificate that is revoked already keeps its first date and reason.
+    for target in &arguments.revoke {
+        for serial in serials(target, &chain.current(), &authority)? {
             if !revoked.iter().any(|entry| entry.serial == serial) {
                 added.push(HEXLOWER_PERMISSIVE.encode(&serial));
                 revoked.push(CrlEntry { serial, at: now, reason: reason_code(arguments.reason) });
             }
         }
     }
+
     let list = issue(&authority, &chain, revoked, now)?;
     let number = number_of(&list);
     let count = entries(&list).len();
@@ -95,7 +100,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
 
 /// The current list. Issues a new one if it is missing, due, or lacks a recorded revocation.
 pub(crate) fn current(authority: &IssuingAuthority, chain: &RosterChain, now: UnixSeconds) -> Result<CertificateList> {
-    let _alone = files::lock(&authority.ceremony)?;
+    let _directory_lock = files::lock(&authority.ceremony)?;
     let revoked = all_revoked(authority)?;
     let count = |entries: &[CrlEntry]| entries.iter().filter(|entry| is_published(entry, now)).count();
     let is_current = |list: &CertificateList| {
@@ -129,6 +134,7 @@ fn issue(
 ) -> Result<CertificateList> {
     revocations::write(&authority.holder.directory, &revoked)?;
     revoked.retain(|entry| is_published(entry, now));
+
     // Use at least the current time, so that numbers keep rising even if the previous list was lost.
     let number = newest(authority)?.as_ref().map_or(0, number_of).saturating_add(1).max(now.0);
     let der = revocation_list(&authority.key()?, &chain.founding().body().name, number, &revoked, now, DAYS)?;
@@ -204,9 +210,11 @@ fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) ->
         }
         return Ok(issued.iter().map(|one| one.tbs_certificate().serial_number().as_bytes().to_vec()).collect());
     }
+
     if Path::new(text).is_file() {
         return Ok(vec![registered(Path::new(text), roster, authority)?]);
     }
+
     let digits: String = text.chars().filter(|character| *character != ':').collect();
     let serial = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     let serial = serial.filter(|serial| (1..=SERIAL_BYTES_MAX).contains(&serial.len()));

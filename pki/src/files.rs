@@ -20,11 +20,11 @@ const IDENTIFY_BYTES_MAX: usize = 16 << 20;
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>> {
-    let cannot = |source| PkiError::Read { path: path.to_owned(), source };
-    let file = File::open(path).map_err(cannot)?;
+    let read_error = |source| PkiError::Read { path: path.to_owned(), source };
+    let file = File::open(path).map_err(read_error)?;
     let limit = max as u64 + 1;
     let mut bytes = Vec::new();
-    file.take(limit).read_to_end(&mut bytes).map_err(cannot)?;
+    file.take(limit).read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() > max {
         return Err(PkiError::TooLarge { path: path.to_owned(), len: bytes.len() as u64, max });
     }
@@ -108,16 +108,16 @@ pub(crate) fn create_directory(path: &Path) -> Result<()> {
 }
 
 fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    let cannot = |source| PkiError::Write { path: path.to_owned(), source };
+    let write_error = |source| PkiError::Write { path: path.to_owned(), source };
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     // Never write through an existing file: in a shared directory it may be a link to one of our own.
     let _ = fs::remove_file(&temporary);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary).map_err(cannot)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(cannot)?;
-    fs::rename(&temporary, path).map_err(cannot)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary).map_err(write_error)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(write_error)?;
+    fs::rename(&temporary, path).map_err(write_error)?;
     // The rename itself must survive a power cut: the signing journal depends on it.
-    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(cannot)
+    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(write_error)
 }
 
 /// Returns the SHA-256 of a supporting document for a request to join.

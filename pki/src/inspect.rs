@@ -13,7 +13,7 @@ use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
-use cresset_protocol::membership::packet::PartKind;
+use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::rules::check_body;
@@ -49,8 +49,11 @@ pub(crate) struct InspectArguments {
     consortium: Option<String>,
 }
 
+/// Identifies a file by its content, describes it, and adds a verdict on whether it verifies.
 pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
     let bytes = files::read(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
+
+    // Each reader returns `None` for a file of another kind. The first that recognises the file describes it.
     let readers = [
         certificate,
         revocation_list,
@@ -78,6 +81,7 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
         policy::inspect,
         signing_journal,
     ];
+
     for read in readers {
         if let Some((kind, mut lines)) = read(&arguments.file, &bytes)? {
             let verdict = judge(arguments, &bytes)?;
@@ -86,6 +90,7 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
             return Ok(CommandReport::new(lines, json));
         }
     }
+
     Err(PkiError::UnknownDocument { path: arguments.file.clone() })
 }
 
@@ -132,39 +137,46 @@ fn revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("revocation-list", lines)))
 }
 
+/// Describes each part of a packet. An invalid part is reported in its place, and does not hide the others.
 fn packet(path: &Path, bytes: &[u8]) -> InspectResult {
     let Some(packet) = crate::packet::parse(bytes)? else { return Ok(None) };
+
     let mut lines = vec!["Packet (`cresset-pki continue` verifies its parts)".to_owned()];
     for part in packet.parts() {
-        let describe: fn(&Path, &[u8]) -> InspectResult = match part.kind {
-            PartKind::PLAN => ceremony::plan,
-            PartKind::FOUNDING_STEP => ceremony::step,
-            // `chain` reads the file again, so it describes only the chain that counts.
-            PartKind::ROSTERS if packet.rosters() == Some(part.bytes.as_slice()) => chain,
-            PartKind::CERTIFICATE => certificate,
-            PartKind::POLICY => policy::inspect,
-            PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(&part.bytes).is_ok() => enrolment,
-            PartKind::JOIN_REQUEST => associate::request,
-            PartKind::RENEWAL => renewal,
-            PartKind::OFFICER_OFFER => offer,
-            PartKind::DECISION => approval,
-            PartKind::PROPOSAL => body,
-            PartKind::SIGNATURE => signature,
-            PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect,
-            PartKind::WELCOME => welcome,
-            PartKind::ISSUING_REQUEST => {
-                |_, _| Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()])))
-            }
-            _ => |_, _| Ok(None),
-        };
-        let described = match describe(path, &part.bytes) {
+        let described = match inspect_part(path, &packet, part) {
             Ok(Some((_, described))) => described,
             Ok(None) => vec![format!("Unreadable part of kind {}", part.kind.0)],
             Err(error) => vec![format!("Invalid part: {error}")],
         };
+
+        // Parts are unverified, so keep their control characters away from the terminal.
         lines.extend(described.iter().map(|line| format!("  {}", line.replace(char::is_control, "?"))));
     }
     Ok(Some(("packet", lines)))
+}
+
+/// Describes one part of the packet at `path`, with the reader for its kind.
+fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectResult {
+    let bytes = part.bytes.as_slice();
+    match part.kind {
+        PartKind::PLAN => ceremony::plan(path, bytes),
+        PartKind::FOUNDING_STEP => ceremony::step(path, bytes),
+        // This reader opens the file again, so it can describe only the chain that counts.
+        PartKind::ROSTERS if container.rosters() == Some(bytes) => chain(path, bytes),
+        PartKind::CERTIFICATE => certificate(path, bytes),
+        PartKind::POLICY => policy::inspect(path, bytes),
+        PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => enrolment(path, bytes),
+        PartKind::JOIN_REQUEST => associate::request(path, bytes),
+        PartKind::RENEWAL => renewal(path, bytes),
+        PartKind::OFFICER_OFFER => offer(path, bytes),
+        PartKind::DECISION => approval(path, bytes),
+        PartKind::PROPOSAL => body(path, bytes),
+        PartKind::SIGNATURE => signature(path, bytes),
+        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect(path, bytes),
+        PartKind::WELCOME => welcome(path, bytes),
+        PartKind::ISSUING_REQUEST => Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()]))),
+        _ => Ok(None),
+    }
 }
 
 fn chain(path: &Path, bytes: &[u8]) -> InspectResult {

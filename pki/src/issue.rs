@@ -39,31 +39,40 @@ pub(crate) struct IssueArguments {
     pub(crate) welcome: Option<PathBuf>,
 }
 
+/// Certifies the TLS key of a hub that the roster lists, and writes the result as PEM, as a welcome file, or both.
 pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
-    let applicant =
-        CertificateApplicant::read(&files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?, &roster)?;
+    let request = files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
+    let applicant = CertificateApplicant::read(&request, &roster)?;
+
+    // If the roster has replaced the root, the CA certificates on disk must follow first.
     crate::root::certificates::install(&chain, &arguments.authority.ceremony)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let certificates = authority.certify(&chain, &applicant.hub, &applicant.tls_key)?;
     let hub = roster.hub(&applicant.hub).ok_or_else(|| no_key(&applicant.hub))?;
 
-    let references: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();
+    let leaf_and_issuer: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();
     if let Some(path) = &arguments.certificate {
-        files::write(path, to_pem(&references)?.as_bytes())?;
+        files::write(path, to_pem(&leaf_and_issuer)?.as_bytes())?;
     }
     if let Some(path) = &arguments.welcome {
         files::write(path, &welcome(&chain, &applicant, certificates)?.to_bytes())?;
     }
+
     let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
-    lines.extend(arguments.certificate.iter().map(|path| format!("  written to {}", path.display())));
+    if let Some(path) = &arguments.certificate {
+        lines.push(format!("  written to {}", path.display()));
+    }
     lines.push(match &arguments.welcome {
         Some(welcome) => format!("Next: send {} to the hub, which runs `cresset enrol finish`.", welcome.display()),
         None => "Next: the hub needs a welcome file; repeat the command with `--welcome FILE`.".to_owned(),
     });
-    lines.extend(authority.warning(clock::now()).map(|warning| format!("  warning: {warning}")));
+    if let Some(warning) = authority.warning(clock::now()) {
+        lines.push(format!("  warning: {warning}"));
+    }
+
     let json = json!({
         "hub": hub.id.to_string(), "domain": hub.domain, "days": HUB_DAYS,
         "certificate": arguments.certificate, "welcome": arguments.welcome,
@@ -89,6 +98,7 @@ impl CertificateApplicant {
             let tls_key = body.certificate_key(hub).clone();
             return Ok(Self { hub: body.hub, tls_key, encryption_key: key.key.clone() });
         }
+
         let request = applicant::hub(bytes, &roster.consortium(), now)?;
         let body = request.body();
         let first = body.encryption_keys.first().ok_or_else(|| no_key(&body.hub))?;

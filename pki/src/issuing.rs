@@ -86,6 +86,7 @@ impl IssuingAuthority {
             return Err(PkiError::RosterExpired(roster.version()));
         }
         let entry = active(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;
+
         let now = clock::now();
         if <[u8; 32]>::from(Sha256::digest(der(&self.root)?)) != roster.body().root_certificate {
             return Err(PkiError::WrongAuthority("root certificate of the roster"));
@@ -95,6 +96,7 @@ impl IssuingAuthority {
         }
         check_issued(&self.certificate, &self.root, now)?;
         newest::check(&self.holder, chain)?;
+
         let consortium_name = &chain.founding().body().name;
         let leaf = hub_certificate(&self.key()?, key, &entry.domain, consortium_name, now)?;
         check_issued(&parse(&leaf)?, &self.certificate, now)?;
@@ -105,8 +107,11 @@ impl IssuingAuthority {
     /// A warning if the issuing CA's certificate expires within a year, since every hub's chain depends on it.
     pub(crate) fn warning(&self, now: UnixSeconds) -> Option<String> {
         let until = not_after(&self.certificate);
-        let is_near = until.0.saturating_sub(now.0) < WARN_SECONDS;
-        let date = is_near.then(|| clock::words(until))?;
+        if until.0.saturating_sub(now.0) >= WARN_SECONDS {
+            return None;
+        }
+
+        let date = clock::words(until);
         Some(format!("the issuing CA's certificate expires {date}: renew it with `cresset-pki issuing request`"))
     }
 
@@ -127,9 +132,9 @@ impl IssuingAuthority {
         if !register.exists() {
             return Ok(false);
         }
-        let cannot = |source| PkiError::Read { path: register.clone(), source };
-        for folder in fs::read_dir(&register).map_err(cannot)? {
-            if folder.map_err(cannot)?.path().join(&file).exists() {
+        let read_error = |source| PkiError::Read { path: register.clone(), source };
+        for folder in fs::read_dir(&register).map_err(read_error)? {
+            if folder.map_err(read_error)?.path().join(&file).exists() {
                 return Ok(true);
             }
         }
@@ -150,10 +155,10 @@ pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificat
     if !folder.exists() {
         return Ok(Vec::new());
     }
-    let cannot = |source| PkiError::Read { path: folder.clone(), source };
+    let read_error = |source| PkiError::Read { path: folder.clone(), source };
     let mut issued = Vec::new();
-    for entry in fs::read_dir(&folder).map_err(cannot)? {
-        let path = entry.map_err(cannot)?.path();
+    for entry in fs::read_dir(&folder).map_err(read_error)? {
+        let path = entry.map_err(read_error)?.path();
         // A crash may leave a file that was not renamed yet.
         if path.extension().is_some_and(|extension| extension == "pem") {
             issued.push(parse_pem(&files::read(&path, PEM_BYTES_MAX)?)?);

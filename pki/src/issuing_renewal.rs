@@ -86,19 +86,24 @@ fn request(arguments: &RequestArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }
 
+/// Has the root certify the key in the issuing CA's request, once the root's holder has confirmed its digest.
 fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
+
+    // The ceremony directory is not trusted: its root certificate must be the one that the roster names.
     crate::root::certificates::install(&chain, &arguments.ceremony)?;
     let root = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
-    if <[u8; 32]>::from(Sha256::digest(root.to_der().map_err(CertificateError::from)?))
-        != roster.body().root_certificate
-    {
+    let root_der = root.to_der().map_err(CertificateError::from)?;
+    if <[u8; 32]>::from(Sha256::digest(root_der)) != roster.body().root_certificate {
         return Err(PkiError::WrongAuthority("root certificate of the roster"));
     }
-    let der = files::read(&arguments.request, PEM_BYTES_MAX)?;
-    let key = requested_key(&der)?;
-    check_request(&der, &key)?;
+
+    let request_der = files::read(&arguments.request, PEM_BYTES_MAX)?;
+    let key = requested_key(&request_der)?;
+    check_request(&request_der, &key)?;
+
+    // Anybody can sign a request for their own key. Only this comparison shows that it is the issuing CA's.
     let holder = Keyholder::open(&arguments.root)?;
     let digest = p384_spki_digest(&key).to_string();
     eprintln!("Issuing CA of `{}`, key {digest}", roster.body().name);
@@ -106,6 +111,7 @@ fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
 
     let certificate = certify_key(&holder, &chain, &root, &key)?;
     files::write(&arguments.out, to_pem(&[&certificate])?.as_bytes())?;
+
     let lines = vec![
         format!("The root certifies the issuing CA's key {digest}."),
         format!("  written to {}", arguments.out.display()),

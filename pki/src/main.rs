@@ -60,9 +60,11 @@ fn main() -> ExitCode {
     };
     let matches = cresset_cli::matches(help::HELP.apply(program));
     let cli: Cli = cresset_cli::from_matches(&matches);
+
     // cryptoki logs an error for each mechanism that it has no name for; we ask only for those that it knows.
     let filter = tracing_subscriber::EnvFilter::new("info,cryptoki=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+
     let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh(&matches));
     match refreshed.and_then(|()| run(&cli.command, workdir.as_ref())) {
         Ok(report) => report.print(cli.json),
@@ -73,27 +75,36 @@ fn main() -> ExitCode {
     }
 }
 
+/// Passes a subcommand to the module that implements it, and returns the report to print.
 fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
     match command {
+        // Guided commands, which use a working directory.
         Command::Init(arguments) => workdir::init::run(arguments),
         Command::Status => workdir::status::run(),
         Command::Continue(arguments) => workdir::steps::run(arguments),
         Command::Connect(arguments) => workdir::online::connect(arguments),
+
+        // Founding and admission.
         Command::Ceremony(command) => ceremony::run(command),
         Command::Review(arguments) => review::run(arguments),
         Command::Officer(command) => offer::run(command),
         Command::Associate(command) => associate::run(command),
         Command::Approve(arguments) => request::approve(arguments),
         Command::Reject(arguments) => request::reject(arguments),
+
+        // Certificates.
         Command::Issue(arguments) => issue::run(arguments),
         Command::Issuing(command) => issuing_renewal::run(command),
         Command::Root(command) => root::commands::run(command),
         Command::Crl(arguments) => crl::run(arguments),
         Command::Desk(arguments) => desk::run(arguments),
+
+        // Changes to membership and policy.
         Command::Roster(command) => roster::run(command, workdir.map(|workdir| workdir.exchange.as_path())),
         Command::Policy(command) => policy::run(command),
         Command::Suspend(arguments) => suspend::run(arguments),
         Command::Reinstate(arguments) => suspend::reinstate(arguments),
+
         Command::Token(command) => token::run(command),
         Command::Inspect(arguments) => inspect::run(arguments),
     }

@@ -58,9 +58,9 @@ pub(crate) fn verify_in_itself(path: &Path) -> Result<RosterChain> {
 /// A consortium id in hexadecimal or digits, or from a file that holds it.
 pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
     // Try the literal first, so that a file named like an id cannot override it.
-    let told = read_consortium_id(text);
-    if told.is_ok() || !Path::new(text).is_file() {
-        return Ok(told?);
+    let literal = read_consortium_id(text);
+    if literal.is_ok() || !Path::new(text).is_file() {
+        return Ok(literal?);
     }
     let bytes =
         files::read_as(Path::new(text), ID_FILE_BYTES_MAX, &[FileKind::ConsortiumId, FileKind::Text, FileKind::Empty])?;

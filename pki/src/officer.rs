@@ -75,9 +75,9 @@ pub(crate) fn check_is_officer(holder: &Keyholder, roster: &VerifiedRoster) -> R
 /// Checks that `officers` lists this officer with the keys in this key store.
 pub(crate) fn check_is_among_officers(holder: &Keyholder, officers: &[Officer]) -> Result<()> {
     let role = holder.role()?;
-    let stranger = || PkiError::NotAnOfficer { role: role.to_owned() };
-    let officer = officers.iter().find(|officer| officer.role == role).ok_or_else(stranger)?;
-    if officer.keys == keys(holder)? { Ok(()) } else { Err(stranger()) }
+    let not_an_officer = || PkiError::NotAnOfficer { role: role.to_owned() };
+    let officer = officers.iter().find(|officer| officer.role == role).ok_or_else(not_an_officer)?;
+    if officer.keys == keys(holder)? { Ok(()) } else { Err(not_an_officer()) }
 }
 
 pub(crate) fn keys(holder: &Keyholder) -> Result<OfficerKeys> {

@@ -46,6 +46,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Packet>> {
     }
     let legacy = codec::decode::<LegacyPacket>(bytes, PACKET_BYTES_MAX).ok();
     let Some(legacy) = legacy.filter(|legacy| legacy.format == LEGACY_FORMAT) else { return Ok(None) };
+
     let mut packet = Packet::default();
     for decision in legacy.decisions {
         packet.insert(PartKind::DECISION, decision.to_bytes());
@@ -73,12 +74,13 @@ pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>> {
     }
 }
 
-/// Reads signature files, and takes from packets the further signatures of `body` by the officers of `roster`.
+/// Collects the signatures for a roster `body` from files, each of which is a single signature or a packet.
 pub(crate) fn read_signatures(
     paths: &[impl AsRef<Path>],
     body: &[u8],
     roster: &VerifiedRoster,
 ) -> Result<Vec<RosterSignature>> {
+    // A single signature is taken as it is, so that assembling the roster reports it if it is wrong.
     let mut signatures: Vec<RosterSignature> = Vec::new();
     let mut packets = Vec::new();
     for path in paths {
@@ -90,6 +92,9 @@ pub(crate) fn read_signatures(
             }
         }
     }
+
+    // Packets repeat each other and may cover other proposals. Take only valid signatures of this body, one per
+    // officer.
     let version = codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX)?.version;
     let message = roster_signing_bytes(&roster.consortium(), version, &roster_digest(body));
     for bytes in packets.iter().flat_map(|packet| packet.of_kind(PartKind::SIGNATURE)) {
@@ -99,6 +104,7 @@ pub(crate) fn read_signatures(
             signatures.push(signature);
         }
     }
+
     Ok(signatures)
 }
 

@@ -93,7 +93,7 @@ impl OfficerDecision {
     }
 }
 
-/// Signs a decision as an officer of the newest roster.
+/// Signs the approval or rejection of a request to join, as an officer of the newest roster.
 pub(crate) fn sign(
     holder: &Keyholder,
     chain: &RosterChain,
@@ -101,11 +101,14 @@ pub(crate) fn sign(
     decision: OfficerDecision,
 ) -> Result<(ApprovalBody, Approval)> {
     let roster = chain.settled()?;
+
+    // Only an approval requires that the applicant could join. Any request can be rejected.
     if decision.verdict == ApprovalVerdict::Approve {
         request.check_against(&roster)?;
     }
     newest::check(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
+
     let OfficerDecision { verdict, reason, vet_again, evidence } = decision;
     let body = ApprovalBody {
         consortium: roster.consortium(),
@@ -118,33 +121,43 @@ pub(crate) fn sign(
         evidence,
     };
     let approval = body.clone().sign_with(officer::sign(holder, &body.signing_bytes())?);
+
+    // Verify it as the other officers will, so that an unusable decision is never handed out.
     approval.verify(&roster, clock::now(), &Verifier)?;
     Ok((body, approval))
 }
 
+/// Signs an officer's decision on the request at `request_path`, and writes it to `out` or beside the request.
 fn decide(
-    path: &Path,
+    request_path: &Path,
     chain: &ChainArguments,
-    officer: &Path,
+    officer_config: &Path,
     out: Option<&Path>,
     decision: OfficerDecision,
 ) -> Result<CommandReport> {
     let chain = membership::load(chain)?;
     let roster = chain.settled()?;
-    let request = Applicant::load(path, &roster.consortium())?;
+    let request = Applicant::load(request_path, &roster.consortium())?;
     let verdict = decision.verdict;
-    let (body, approval) = sign(&Keyholder::open(officer)?, &chain, &request, decision)?;
-    let (word, ending) = match verdict {
+    let (body, approval) = sign(&Keyholder::open(officer_config)?, &chain, &request, decision)?;
+
+    let (outcome, extension) = match verdict {
         ApprovalVerdict::Approve => ("approved", "approval"),
         ApprovalVerdict::Reject => ("rejected", "rejection"),
     };
-    let out = out.map_or_else(|| path.with_extension(format!("{}.{ending}", body.role)), Path::to_owned);
+    let out = match out {
+        Some(path) => path.to_owned(),
+        None => request_path.with_extension(format!("{}.{extension}", body.role)),
+    };
     files::write(&out, &approval.to_bytes())?;
+
     let mut lines = vec![
-        format!("`{}` {word} the request of {}.", body.role, request.name()),
+        format!("`{}` {outcome} the request of {}.", body.role, request.name()),
         format!("  written to {}", out.display()),
     ];
-    lines.extend(body.vet_again.map(|due| format!("  to be vetted again {}", clock::words(due))));
+    if let Some(due) = body.vet_again {
+        lines.push(format!("  to be vetted again {}", clock::words(due)));
+    }
     lines.push(match verdict {
         ApprovalVerdict::Approve => format!(
             "Next: once {} officers have approved, one of them runs `cresset-pki roster next --request ... --approval ...`.",
@@ -152,8 +165,9 @@ fn decide(
         ),
         ApprovalVerdict::Reject => "Next: give it to the other officers. One rejection stops the request.".to_owned(),
     });
+
     let json = json!({
-        "role": body.role, "verdict": word, "request": HEXLOWER.encode(&body.request), "file": out,
+        "role": body.role, "verdict": outcome, "request": HEXLOWER.encode(&body.request), "file": out,
         "vet_again": body.vet_again.map(|due| due.0),
     });
     Ok(CommandReport::new(lines, json))

@@ -56,12 +56,14 @@ pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport> {
     let bytes = applicant::read_request(&arguments.request)?;
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
         examine(&bytes, &roster, &EvidenceDocument::read_all(&arguments.evidence)?)?;
+
     let refused = !is_fit;
     lines.push(if refused {
         "Next: ask for a new request, or `cresset-pki reject` with the reason.".to_owned()
     } else {
         "Next: ask the sender to read you the digest, by telephone for example; then `cresset-pki approve`.".to_owned()
     });
+
     let json = json!({
         "digest": HEXLOWER.encode(&digest),
         "roster_version": roster.version().0, "fit": !refused,
@@ -115,8 +117,8 @@ pub(crate) fn examine(
 fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[EvidenceDocument]) -> Result<JoinRequestReview> {
     let parsed = EnrolmentRequest::from_bytes(bytes)?;
     // Age is checked separately, so that an expired request is still shown in full.
-    let made = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
-    let (lines, checks) = match parsed.check(&roster.consortium(), made, &Verifier) {
+    let created = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
+    let (lines, checks) = match parsed.check(&roster.consortium(), created, &Verifier) {
         Ok(checked) => (request::describe(&checked), all(&checked, roster, evidence, clock::now())),
         Err(error @ EnrolmentError::Possession(_)) => {
             (Vec::new(), vec![passed("form", FORM), failed("possession", &error)])
@@ -128,15 +130,15 @@ fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[EvidenceDocument]) -> 
 
 fn associate(
     bytes: &[u8],
-    made: UnixSeconds,
+    created: UnixSeconds,
     roster: &VerifiedRoster,
     evidence: &[EvidenceDocument],
 ) -> JoinRequestReview {
-    let (lines, checks) = match CheckedAssociate::read(bytes, &roster.consortium(), made) {
+    let (lines, checks) = match CheckedAssociate::read(bytes, &roster.consortium(), created) {
         Ok(checked) => {
             let checks = vec![
                 passed("form", FORM),
-                judged("age", checked.check_age(clock::now()), &days_left(made, clock::now())),
+                judged("age", checked.check_age(clock::now()), &days_left(created, clock::now())),
                 judged("new to the roster", checked.check_against(roster), "name and key"),
                 document("mandate", MANDATE, &checked.request().evidence, evidence),
                 look("will be able to read", checked.request().role.rights()),
@@ -188,8 +190,8 @@ fn document(what: &'static str, kind: &str, named: &[VettingEvidence], held: &[E
     }
 }
 
-fn days_left(made: UnixSeconds, now: UnixSeconds) -> String {
-    let left = (made.0.saturating_add(ENROLMENT_SECONDS_MAX)).saturating_sub(now.0) / DAY;
+fn days_left(created: UnixSeconds, now: UnixSeconds) -> String {
+    let left = (created.0.saturating_add(ENROLMENT_SECONDS_MAX)).saturating_sub(now.0) / DAY;
     format!("valid for another {left} days")
 }
 

@@ -52,15 +52,18 @@ pub(crate) struct ReinstateArguments {
     pub(crate) out: PathBuf,
 }
 
+/// Signs one officer's temporary suspension of a hub, and writes it to a file that any hub can import.
 pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport> {
     // Never overwrite: an earlier suspension's file is needed to lift it.
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
+
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.current();
     let hub = roster.find(&arguments.hub)?;
     let holder = Keyholder::open(&arguments.officer)?;
+
     let now = clock::now();
     let body = SuspensionBody {
         consortium: roster.consortium(),
@@ -71,8 +74,10 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport> {
         reason: arguments.reason.clone(),
         role: holder.role()?.to_owned(),
     };
-    let line = format!("`{}` suspends {} ({}) until {}.", body.role, hub.domain, hub.country, clock::words(body.until));
-    sign_to_file(&holder, &chain, body, &arguments.out, line)
+
+    let headline =
+        format!("`{}` suspends {} ({}) until {}.", body.role, hub.domain, hub.country, clock::words(body.until));
+    sign_to_file(&holder, &chain, body, &arguments.out, headline)
 }
 
 /// Lifts a suspension by signing it again with the current time as its end.
@@ -85,6 +90,7 @@ pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport>
     if holder.role()? != body.role {
         return Err(PkiError::OthersSuspension { role: body.role });
     }
+
     let body = body.ending(clock::now());
     let hub = chain.current().hub(&body.hub).map_or_else(|| body.hub.to_string(), |hub| hub.domain.clone());
     let line = format!("`{}` lifts the suspension of {hub}.", body.role);
@@ -103,6 +109,7 @@ fn sign_to_file(
     let signed = body.clone().sign_with(signatures);
     signed.verify(chain, clock::now(), &Verifier)?;
     files::write(out, &codec::encode(&signed))?;
+
     let path = out.display();
     let next = format!("  written to {path}; import it at any hub (`cresset roster import`), and it reaches all hubs");
     let json = json!({ "hub": body.hub.to_string(), "until": body.until.0, "file": out });

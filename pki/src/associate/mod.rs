@@ -70,11 +70,13 @@ pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport> {
     }
 }
 
+/// Writes an associate's request to join the consortium. Creates its encryption key if it has none.
 fn request(arguments: &RequestArguments) -> Result<CommandReport> {
     let consortium = membership::parse_id(&arguments.consortium)?;
-    let bad = |_| PkiError::bad_value("jurisdiction (two letters)", &arguments.jurisdiction);
-    let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(bad)?;
+    let jurisdiction_error = |_| PkiError::bad_value("jurisdiction (two letters)", &arguments.jurisdiction);
+    let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(jurisdiction_error)?;
     let evidence = VettingEvidence { kind: MANDATE.to_owned(), digest: files::digest(&arguments.evidence)? };
+
     let holder = Keyholder::open(&arguments.member)?;
     let request = AssociateRequest {
         consortium,
@@ -85,9 +87,12 @@ fn request(arguments: &RequestArguments) -> Result<CommandReport> {
         created: clock::now(),
         evidence: vec![evidence],
     };
+
+    // Read the request back as an officer would, so that an invalid one is never written.
     let bytes = request.to_bytes();
     let checked = CheckedAssociate::read(&bytes, &consortium, clock::now())?;
     files::write(&arguments.out, &bytes)?;
+
     let mut lines = describe(&checked);
     lines.push(format!("  written to {}", arguments.out.display()));
     lines.push("Next: send it to the officers, and read them the digest over a second channel.".to_owned());

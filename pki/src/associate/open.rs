@@ -30,32 +30,36 @@ pub(crate) struct OpenArguments {
     chain: ChainArguments,
 }
 
+/// Decrypts a copy of the contact directory with the associate's key, and lists the contacts of each hub.
 pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.current();
     let copy = SealedContactDirectory::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;
     let holder = Keyholder::open(&arguments.member)?;
+
     let SealedContactDirectory { from, to, sealed, .. } = &copy;
     // Use the verified chain's consortium id, not the file's.
     let info = SealedContactDirectory::info(Suite::Hybrid2026, &roster.consortium(), from, to);
-    let opened = hpke_open(&encryption_key::open(&holder)?, &info, &[], sealed)?;
-    let directory = ContactDirectory::from_bytes(&opened)?;
+    let plaintext = hpke_open(&encryption_key::open(&holder)?, &info, &[], sealed)?;
+    let directory = ContactDirectory::from_bytes(&plaintext)?;
+
     let mut lines = vec![format!("Contacts provided by {}", name(&roster, from))];
     let mut hubs = Vec::new();
     for (hub, card) in directory.cards.iter().filter(|(_, card)| !card.contacts.is_empty()) {
         lines.push(format!("{}, confirmed {}", name(&roster, hub), clock::words(card.confirmed)));
         lines.extend(card.contacts.iter().map(line));
-        let contacts = card.contacts.iter().map(|contact| {
-            json!({
-                "role": contact.role, "name": contact.name, "phones": contact.phones, "emails": contact.emails,
-                "hours": contact.hours, "languages": contact.languages,
-            })
-        });
-        hubs.push(json!({
-            "hub": hub.to_string(), "confirmed": card.confirmed.0, "contacts": contacts.collect::<Vec<_>>(),
-        }));
+        let contacts: Vec<_> = card.contacts.iter().map(contact_to_json).collect();
+        hubs.push(json!({ "hub": hub.to_string(), "confirmed": card.confirmed.0, "contacts": contacts }));
     }
+
     Ok(CommandReport::new(lines, json!({ "from": from.to_string(), "hubs": hubs })))
+}
+
+fn contact_to_json(contact: &Contact) -> serde_json::Value {
+    json!({
+        "role": contact.role, "name": contact.name, "phones": contact.phones, "emails": contact.emails,
+        "hours": contact.hours, "languages": contact.languages,
+    })
 }
 
 fn name(roster: &VerifiedRoster, id: &HubId) -> String {
@@ -67,6 +71,6 @@ fn name(roster: &VerifiedRoster, id: &HubId) -> String {
 
 fn line(contact: &Contact) -> String {
     let Contact { role, name, phones, emails, hours, languages } = contact;
-    let reached = [phones.as_slice(), emails].concat().join(", ");
-    format!("  {role}  {name}  {hours}  {}  {reached}", languages.join(" "))
+    let addresses = [phones.as_slice(), emails].concat().join(", ");
+    format!("  {role}  {name}  {hours}  {}  {addresses}", languages.join(" "))
 }

@@ -43,30 +43,36 @@ pub(crate) struct OpeningsArguments {
     out: PathBuf,
 }
 
+/// Decrypts the audited hub's backups in another hub's bundle, and writes them out as the audited hub's own bundle.
 pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport> {
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
+
     let roster = membership::load(&arguments.chain)?.current();
     let hub = roster.find(&arguments.hub)?;
     let log = hub.current_log().ok_or_else(|| PkiError::NotListed(hub.domain.clone()))?.id;
+
     let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
-    let pair = encryption_key::open(&Keyholder::open(&arguments.member)?)?;
-    let DecryptedBackups { leaves, backups, closed } = bundle.open_backups(&log, &pair)?;
+    let auditor_key = encryption_key::open(&Keyholder::open(&arguments.member)?)?;
+    let DecryptedBackups { leaves, backups, closed: unreadable } = bundle.open_backups(&log, &auditor_key)?;
     if leaves.is_empty() {
-        return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed });
+        return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed: unreadable });
     }
-    let written = bundle.write_as(&log, &leaves, &arguments.out)?;
+    let file_count = bundle.write_as(&log, &leaves, &arguments.out)?;
+
     let lines = vec![
         format!("Opened {} records of {} out of {backups} backups.", leaves.len(), hub.domain),
-        format!("  {closed} backups are not encrypted to this key: they predate your admission, or use an older key"),
+        format!(
+            "  {unreadable} backups are not encrypted to this key: they predate your admission, or use an older key"
+        ),
         format!("  written to {}", arguments.out.display()),
         "Next: `cresset-audit replay` on that directory. Records that are not yet backed up are reported as missing."
             .to_owned(),
     ];
     let json = json!({
-        "hub": hub.id.to_string(), "log": log.to_string(), "records": leaves.len(), "backups": backups, "closed": closed,
-        "files": written, "directory": arguments.out,
+        "hub": hub.id.to_string(), "log": log.to_string(), "records": leaves.len(), "backups": backups, "closed": unreadable,
+        "files": file_count, "directory": arguments.out,
     });
     Ok(CommandReport::new(lines, json))
 }
@@ -117,6 +123,7 @@ impl AuditBundleDirectory {
         let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, closed: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
         let prefix = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
+
         for file in self.manifest.files.iter().filter(|file| file.path.starts_with(prefix)) {
             let number = file.path.rsplit('/').next().and_then(|name| name.parse().ok());
             let Some(index) = number.map(LeafIndex) else { continue };
@@ -138,10 +145,10 @@ impl AuditBundleDirectory {
         log: &LogId,
         index: LeafIndex,
         leaf: &Leaf,
-        kept: &[u8],
+        backup_bytes: &[u8],
         pair: &EncryptionKeyPair,
     ) -> Option<(BackedUpLeaf, Backup)> {
-        let (length, rest) = kept.split_first_chunk::<2>()?;
+        let (length, rest) = backup_bytes.split_first_chunk::<2>()?;
         let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
         let header = EnvelopeHeader::from_wire(wire, &self.manifest.consortium, log).ok()?;
         let opened = open_direct(&header, leaf, Cursor::new(body), StanzaChoice::Search, pair).ok()?;
@@ -152,64 +159,83 @@ impl AuditBundleDirectory {
     }
 
     /// Writes the bundle that the owner of `log` would export: with that hub's private records, and without the exporting hub's.
-    fn write_as(&self, log: &LogId, opened: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
+    fn write_as(&self, log: &LogId, decrypted: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
         let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
-        let folders: Vec<String> = exporter.iter().chain([log]).map(|log| format!("logs/{log}/")).collect();
+
+        // Copy what does not depend on who exports the bundle.
         for file in &self.manifest.files {
-            let private = folders.iter().any(|folder| {
-                let inside = file.path.strip_prefix(folder.as_str());
-                inside.is_some_and(|inside| inside.starts_with("beside/") || inside.starts_with("audit/"))
-            });
-            if !private && !file.path.contains("/backup/") {
+            let is_private = is_private_file(&file.path, log)
+                || exporter.is_some_and(|exporter| is_private_file(&file.path, &exporter));
+            if !is_private && !file.path.contains("/backup/") {
                 writer.add(&file.path, &self.read(&file.path)?)?;
             }
         }
+
+        // The exporter's log keeps only its public openings.
         if let Some(exporter) = exporter {
             self.write_sidecars(&mut writer, &exporter, &BTreeMap::new())?;
         }
-        self.write_sidecars(&mut writer, log, opened)?;
-        for leaf in opened.values() {
+
+        // The audited log gains the openings and audit records from its backups.
+        self.write_sidecars(&mut writer, log, decrypted)?;
+        for leaf in decrypted.values() {
             if let Some(audit) = &leaf.audit {
                 writer.add(&LogPaths(*log).audit(leaf.index), &codec::encode(audit))?;
             }
         }
+
         let mut manifest = self.manifest.clone();
-        manifest.logs.iter_mut().for_each(|listed| listed.own = listed.log == *log);
+        for listed in &mut manifest.logs {
+            listed.own = listed.log == *log;
+        }
         writer.finish(manifest)
     }
 
-    /// Writes the files that accompany a log's leaves: headers, public commitment openings, and the private ones in `opened`.
+    /// Writes the files that accompany a log's leaves: headers, public commitment openings, and the private ones in `decrypted`.
     fn write_sidecars(
         &self,
         writer: &mut AuditBundleWriter,
         log: &LogId,
-        opened: &BTreeMap<u64, BackedUpLeaf>,
+        decrypted: &BTreeMap<u64, BackedUpLeaf>,
     ) -> Result<()> {
-        let size = self.manifest.logs.iter().find(|listed| listed.log == *log).map(|listed| listed.size);
-        for (n, width) in size.into_iter().flat_map(leaf_bundles) {
-            let path = LogPaths(*log).sidecar(n, width);
-            let known = match self.manifest.file(&path) {
+        let Some(listed) = self.manifest.logs.iter().find(|listed| listed.log == *log) else { return Ok(()) };
+
+        for (tile, width) in leaf_bundles(listed.size) {
+            let path = LogPaths(*log).sidecar(tile, width);
+            let exported = match self.manifest.file(&path) {
                 Some(_) => Sidecar::decode(&self.read(&path)?)?,
                 None => Sidecar::default(),
             };
+
             let mut items = Vec::new();
-            for (position, leaf) in (0u8..=u8::MAX).zip(self.leaves(log, n, width)?) {
-                let item = known.get(position);
-                let public = item.and_then(|item| item.opening.clone()).filter(|_| leaf.kind.opening_is_public());
-                let private = opened.get(&(n * TILE_WIDTH + u64::from(position))).map(|leaf| leaf.opening.clone());
-                let header = item.and_then(|item| item.header.clone());
-                let opening = public.or(private);
+            for (position, leaf) in (0u8..=u8::MAX).zip(self.leaves(log, tile, width)?) {
+                let index = tile * TILE_WIDTH + u64::from(position);
+                let exported_item = exported.get(position);
+                let header = exported_item.and_then(|item| item.header.clone());
+
+                // A private opening may come only from a backup, never from what the exporting hub knows.
+                let opening = match exported_item.and_then(|item| item.opening.as_ref()) {
+                    Some(opening) if leaf.kind.opening_is_public() => Some(opening.clone()),
+                    _ => decrypted.get(&index).map(|backup| backup.opening.clone()),
+                };
                 if header.is_some() || opening.is_some() {
                     items.push(SidecarItem { position, header, opening });
                 }
             }
+
             if !items.is_empty() {
                 writer.add(&path, &Sidecar { items }.to_bytes())?;
             }
         }
         Ok(())
     }
+}
+
+/// Whether `path` is a sidecar or an audit record of `log`, which may hold private openings.
+fn is_private_file(path: &str, log: &LogId) -> bool {
+    let Some(relative_path) = path.strip_prefix(&format!("logs/{log}/")) else { return false };
+    relative_path.starts_with("beside/") || relative_path.starts_with("audit/")
 }
 
 struct AuditBundleWriter {

@@ -89,6 +89,7 @@ impl CeremonyDirectory {
             files::write(&path, &codec::encode(&make()?))?;
             return Ok(path);
         }
+
         let is_own = match own_keys() {
             Ok(keys) => self.read_step(&path)?.check_signature(role, &keys).is_ok(),
             Err(PkiError::Token(KeyStoreError::NotFound { .. })) => false,

@@ -58,13 +58,16 @@ fn found(arguments: &FoundArguments) -> Result<CommandReport> {
     let issuing = Keyholder::open(&arguments.issuing)?;
     let officers: Vec<_> = arguments.officer.iter().map(|path| Keyholder::open(path)).collect::<Result<_, _>>()?;
     let plan = agreed(arguments, &officers)?;
+
     // Every PIN is checked before the first key is made.
     [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.store().map(drop))?;
+
     let folder = CeremonyDirectory::create(&arguments.out, plan)?;
     for officer in &officers {
         turns::officer_keys(&folder, officer)?;
     }
     turns::issuing_key(&folder, &issuing)?;
+
     turns::draft(&folder, &root)?;
     let draft = folder.drafted()?;
     for officer in &officers {
@@ -80,7 +83,7 @@ fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ceremony
         (Some(path), _) => CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
         (None, name) => {
             let name = name.clone().unwrap_or_default();
-            let terms = CeremonyPlanFile {
+            let plan_file = CeremonyPlanFile {
                 name,
                 officers: roles.clone(),
                 quorum: arguments.quorum,
@@ -88,10 +91,11 @@ fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ceremony
                 desk: None,
                 wire_version: arguments.wire_version,
             };
-            CeremonyPlan::new(&terms)?
+            CeremonyPlan::new(&plan_file)?
         }
     };
     let plan = plan.with_renewal(arguments.desk.as_ref())?;
+
     roles.sort_unstable();
     if plan.officers == roles { Ok(plan) } else { Err(CeremonyError::OtherOfficers.into()) }
 }
@@ -141,31 +145,37 @@ fn status(folder: &CeremonyDirectory, line: &str) -> CommandReport {
     CommandReport::new(vec![line.to_owned(), format!("Next: {turn}")], json)
 }
 
+/// Verifies the whole transcript, and writes the new consortium's public files into the ceremony directory.
 fn finish(folder: &CeremonyDirectory) -> Result<CommandReport> {
     // Do not overwrite the roster chain, which may have grown since.
     if folder.is_finished() {
         return Err(PkiError::Exists { path: folder.path.join(ID_FILE) });
     }
+
     let transcript = folder.transcript()?;
-    let founded = transcript.verify()?;
-    let consortium = founded.draft.consortium();
-    let at = |name| folder.path.join(name);
-    files::write(&at(ROOT_FILE), to_pem(&[&founded.draft.root])?.as_bytes())?;
-    files::write(&at(ISSUING_FILE), to_pem(&[&founded.draft.issuing])?.as_bytes())?;
-    files::write(&at(ROSTER_FILE), &founded.chain.to_file().to_bytes())?;
-    files::write(&at(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(&transcript))?;
-    files::write(&at(PAGE_FILE), words::page(&founded).as_bytes())?;
+    let ceremony = transcript.verify()?;
+    let consortium = ceremony.draft.consortium();
+
+    let path_of = |name| folder.path.join(name);
+    files::write(&path_of(ROOT_FILE), to_pem(&[&ceremony.draft.root])?.as_bytes())?;
+    files::write(&path_of(ISSUING_FILE), to_pem(&[&ceremony.draft.issuing])?.as_bytes())?;
+    files::write(&path_of(ROSTER_FILE), &ceremony.chain.to_file().to_bytes())?;
+    files::write(&path_of(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(&transcript))?;
+    files::write(&path_of(PAGE_FILE), words::page(&ceremony).as_bytes())?;
     // Written last, because this file marks the ceremony as finished.
-    files::write(&at(ID_FILE), format!("{consortium}\n").as_bytes())?;
-    let mut lines = vec![format!("Founded {}", words::draft(&founded.draft).join("\n"))];
+    files::write(&path_of(ID_FILE), format!("{consortium}\n").as_bytes())?;
+
+    let mut lines = vec![format!("Founded {}", words::draft(&ceremony.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
-    lines.extend(folder.plan.renewal.is_none().then(|| format!("warning: {NO_RENEWAL_WARNING}")));
-    lines.push(format!("Next: print {}, and have everybody present sign it.", at(PAGE_FILE).display()));
+    if folder.plan.renewal.is_none() {
+        lines.push(format!("warning: {NO_RENEWAL_WARNING}"));
+    }
+    lines.push(format!("Next: print {}, and have everybody present sign it.", path_of(PAGE_FILE).display()));
     lines.push(
         "Give the consortium id to every hub over a second channel; all other files are verified against it."
             .to_owned(),
     );
-    Ok(CommandReport::new(lines, to_json(&founded, &folder.path)))
+    Ok(CommandReport::new(lines, to_json(&ceremony, &folder.path)))
 }
 
 fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {

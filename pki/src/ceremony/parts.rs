@@ -49,33 +49,49 @@ impl FoundingParts {
     pub(crate) fn merge(&mut self, packet: &Packet, consortium: Option<&ConsortiumId>) -> Result<()> {
         let mut merged = self.clone();
         for bytes in packet.of_kind(PartKind::PLAN) {
-            if bytes.len() > PLAN_BYTES_MAX {
-                let len = bytes.len() as u64;
-                return Err(PkiError::TooLarge { path: PLAN_FILE.into(), len, max: PLAN_BYTES_MAX });
-            }
-            let offered = CeremonyPlan::parse(&String::from_utf8_lossy(bytes))?;
-            let known = merged.plan.get_or_insert_with(|| offered.clone());
-            // `init` may have added the desk to this very plan.
-            if offered.with_renewal(known.renewal.as_ref()).ok().as_ref() != Some(&*known) {
-                return Err(PacketError::OtherPlan.into());
-            }
+            merged.merge_plan(bytes)?;
         }
         for bytes in packet.of_kind(PartKind::FOUNDING_STEP) {
-            let step: SignedCeremonyStep = codec::decode(bytes, STEP_BYTES_MAX)?;
-            let body = step.peek()?;
-            let round = match body.act {
-                CeremonyAction::OfficerKeys(_) | CeremonyAction::IssuingKey(_) => CeremonyRound::Keys,
-                CeremonyAction::Draft { .. } => CeremonyRound::Draft,
-                CeremonyAction::RosterSignature(_) => CeremonyRound::Signature,
-            };
-            if *merged.steps.entry((round, body.role.clone())).or_insert_with(|| step.clone()) != step {
-                return Err(PacketError::OtherStep(body.role).into());
-            }
+            merged.merge_step(bytes)?;
         }
+
         if merged.steps.len() > self.steps.len() {
             merged.verify(consortium)?;
         }
         *self = merged;
+        Ok(())
+    }
+
+    /// Adopts a plan if there is none yet. Refuses one that differs from the known plan.
+    fn merge_plan(&mut self, bytes: &[u8]) -> Result<()> {
+        if bytes.len() > PLAN_BYTES_MAX {
+            let len = bytes.len() as u64;
+            return Err(PkiError::TooLarge { path: PLAN_FILE.into(), len, max: PLAN_BYTES_MAX });
+        }
+
+        let offered = CeremonyPlan::parse(&String::from_utf8_lossy(bytes))?;
+        let known = self.plan.get_or_insert_with(|| offered.clone());
+        // `init` may have added the desk to this very plan.
+        match offered.with_renewal(known.renewal.as_ref()) {
+            Ok(plan) if plan == *known => Ok(()),
+            _ => Err(PacketError::OtherPlan.into()),
+        }
+    }
+
+    /// Adds a step without verifying it. Refuses a second, different step of the same role and round.
+    fn merge_step(&mut self, bytes: &[u8]) -> Result<()> {
+        let step: SignedCeremonyStep = codec::decode(bytes, STEP_BYTES_MAX)?;
+        let body = step.peek()?;
+        let round = match body.act {
+            CeremonyAction::OfficerKeys(_) | CeremonyAction::IssuingKey(_) => CeremonyRound::Keys,
+            CeremonyAction::Draft { .. } => CeremonyRound::Draft,
+            CeremonyAction::RosterSignature(_) => CeremonyRound::Signature,
+        };
+
+        let known = self.steps.entry((round, body.role.clone())).or_insert_with(|| step.clone());
+        if *known != step {
+            return Err(PacketError::OtherStep(body.role).into());
+        }
         Ok(())
     }
 
@@ -127,6 +143,37 @@ impl FoundingParts {
         if let Some((_, role)) = self.steps.keys().find(|key| !planned.contains(key)) {
             return Err(CeremonyError::Act(role.clone()).into());
         }
+
+        self.verify_key_steps(plan)?;
+        if self.steps.keys().all(|(round, _)| *round == CeremonyRound::Keys) {
+            return Ok(());
+        }
+
+        // The draft commits to the whole first round, so all of that must be present now.
+        let mut officer_steps = Vec::new();
+        for role in &plan.officers {
+            officer_steps.push(self.require_step(plan, CeremonyRound::Keys, role)?.clone());
+        }
+        let issuing_step = self.require_step(plan, CeremonyRound::Keys, ISSUING)?;
+        let keys = CeremonyKeys::check(plan.clone(), &officer_steps, issuing_step)?;
+        let draft = CeremonyDraft::check(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
+
+        // Officers sign one after another, so some signatures may still be missing.
+        for officer in &keys.officers {
+            if let Some(signature) = self.steps.get(&(CeremonyRound::Signature, officer.role.clone())) {
+                signature.read(&officer.role, &draft.head)?;
+                signature.check_signature(&officer.role, &StepSigner::Officer(officer.keys.clone()))?;
+            }
+        }
+
+        if let Some(expected) = consortium {
+            membership::check_consortium(expected, &draft.consortium())?;
+        }
+        Ok(())
+    }
+
+    /// Checks that each step of the first round is signed with the keys that it announces.
+    fn verify_key_steps(&self, plan: &CeremonyPlan) -> Result<()> {
         for ((_, role), step) in self.steps.iter().filter(|((round, _), _)| *round == CeremonyRound::Keys) {
             let signer = match step.read(role, &plan.head())?.act {
                 CeremonyAction::OfficerKeys(officer) if role != ISSUING => StepSigner::Officer(officer.keys),
@@ -135,26 +182,17 @@ impl FoundingParts {
             };
             step.check_signature(role, &signer)?;
         }
-        if self.steps.keys().all(|(round, _)| *round == CeremonyRound::Keys) {
-            return Ok(());
+        Ok(())
+    }
+
+    /// Returns a role's step, or an error that names everybody who is missing from the round.
+    fn require_step(&self, plan: &CeremonyPlan, round: CeremonyRound, role: &str) -> Result<&SignedCeremonyStep> {
+        if let Some(step) = self.steps.get(&(round, role.to_owned())) {
+            return Ok(step);
         }
-        let step = |round: CeremonyRound, role: &str| {
-            self.steps.get(&(round, role.to_owned())).ok_or_else(|| {
-                let missing = planned.iter().filter(|key| key.0 == round && !self.steps.contains_key(*key));
-                CeremonyError::Missing { what: round.words(), who: missing.map(|key| key.1.clone()).collect() }
-            })
-        };
-        let officers = plan.officers.iter().map(|role| step(CeremonyRound::Keys, role).cloned());
-        let officers = officers.collect::<Result<Vec<_>, _>>()?;
-        let keys = CeremonyKeys::check(plan.clone(), &officers, step(CeremonyRound::Keys, ISSUING)?)?;
-        let draft = CeremonyDraft::check(&keys, step(CeremonyRound::Draft, ROOT)?)?;
-        for officer in &keys.officers {
-            if let Ok(signature) = step(CeremonyRound::Signature, &officer.role) {
-                signature.read(&officer.role, &draft.head)?;
-                signature.check_signature(&officer.role, &StepSigner::Officer(officer.keys.clone()))?;
-            }
-        }
-        consortium.map_or(Ok(()), |id| membership::check_consortium(id, &draft.consortium()))
+
+        let missing = planned_steps(plan).into_iter().filter(|key| key.0 == round && !self.steps.contains_key(key));
+        Err(CeremonyError::Missing { what: round.words(), who: missing.map(|(_, role)| role).collect() }.into())
     }
 }
 

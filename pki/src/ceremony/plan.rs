@@ -26,7 +26,7 @@ pub(super) struct CeremonyPlanFile {
     /// The number of officers who must sign a roster; a majority by default.
     pub(super) quorum: Option<u32>,
     /// Validity of roster version 0 in days.
-    #[serde(default = "life_days")]
+    #[serde(default = "default_validity_days")]
     pub(super) days: u64,
     /// The address of the issuing service, or `manual`.
     pub(super) desk: Option<String>,
@@ -47,40 +47,49 @@ pub(super) struct CeremonyPlan {
 }
 
 impl CeremonyPlan {
-    /// Checks everything that can be wrong before any key is made.
+    /// Parses `plan.toml`, and checks everything that can be wrong before any key is made.
     pub(super) fn parse(text: &str) -> Result<Self, CeremonyError> {
-        let terms: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
-        let mut officers = terms.officers;
-        officers.sort_unstable();
-        let count = u32::try_from(officers.len()).unwrap_or(u32::MAX);
-        let quorum = terms.quorum.unwrap_or(count / 2 + 1);
-        let wrong = |what, value: &str| Err(CeremonyError::Term { what, value: value.to_owned() });
-        if !is_name(&terms.name) {
-            return wrong("name", &terms.name);
+        let file: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
+        let invalid = |what, value: &str| Err(CeremonyError::Term { what, value: value.to_owned() });
+        if !is_name(&file.name) {
+            return invalid("name", &file.name);
         }
+
+        let mut officers = file.officers;
+        officers.sort_unstable();
+        let officer_count = u32::try_from(officers.len()).unwrap_or(u32::MAX);
         if officers.is_empty() || officers.len() > OFFICERS_MAX {
-            return wrong("number of officers", &count.to_string());
+            return invalid("number of officers", &officer_count.to_string());
         }
         if let Some(role) = officers.iter().find(|role| !is_role(role) || [ROOT, ISSUING].contains(&role.as_str())) {
-            return wrong("officer's role", role);
+            return invalid("officer's role", role);
         }
-        if let Some(role) = officers.iter().zip(officers.iter().skip(1)).find_map(|(a, b)| (a == b).then_some(a)) {
-            return wrong("officer's role (duplicate)", role);
+        if let Some((role, _)) = officers.iter().zip(officers.iter().skip(1)).find(|(role, next)| role == next) {
+            return invalid("officer's role (duplicate)", role);
         }
-        if quorum > count || quorum.saturating_mul(2) <= count {
-            return wrong("quorum (must be a majority of the officers)", &quorum.to_string());
+
+        // Without a majority, two separate groups of officers could sign conflicting rosters.
+        let quorum = file.quorum.unwrap_or(officer_count / 2 + 1);
+        if quorum > officer_count || quorum.saturating_mul(2) <= officer_count {
+            return invalid("quorum (must be a majority of the officers)", &quorum.to_string());
         }
-        if terms.days == 0 || terms.days.saturating_mul(DAY) > ROSTER_LIFETIME_SECONDS_MAX {
-            return wrong("validity in days", &terms.days.to_string());
+
+        if file.days == 0 || file.days.saturating_mul(DAY) > ROSTER_LIFETIME_SECONDS_MAX {
+            return invalid("validity in days", &file.days.to_string());
         }
-        let Ok(renewal) = terms.desk.as_deref().map(str::parse::<CertificateRenewal>).transpose() else {
-            return wrong("desk (HOST:PORT or `manual`)", terms.desk.as_deref().unwrap_or_default());
+        let renewal = match &file.desk {
+            Some(desk) => match desk.parse::<CertificateRenewal>() {
+                Ok(renewal) => Some(renewal),
+                Err(_) => return invalid("desk (HOST:PORT or `manual`)", desk),
+            },
+            None => None,
         };
-        let wire_version = terms.wire_version.unwrap_or(1);
+        let wire_version = file.wire_version.unwrap_or(1);
         if !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&wire_version) {
-            return wrong("wire version (this program does not support it)", &wire_version.to_string());
+            return invalid("wire version (this program does not support it)", &wire_version.to_string());
         }
-        Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days, renewal, wire_version })
+
+        Ok(Self { text: text.to_owned(), name: file.name, officers, quorum, days: file.days, renewal, wire_version })
     }
 
     /// The plan with a `desk` line added. Fails if it already names another.
@@ -96,10 +105,8 @@ impl CeremonyPlan {
         }
     }
 
-    pub(super) fn new(terms: &CeremonyPlanFile) -> Result<Self, CeremonyError> {
-        Self::parse(
-            &toml::to_string(terms).map_err(|_| CeremonyError::Term { what: "name", value: terms.name.clone() })?,
-        )
+    pub(super) fn new(file: &CeremonyPlanFile) -> Result<Self, CeremonyError> {
+        Self::parse(&toml::to_string(file).map_err(|_| CeremonyError::Term { what: "name", value: file.name.clone() })?)
     }
 
     pub(super) fn text(&self) -> &str {
@@ -112,7 +119,7 @@ impl CeremonyPlan {
     }
 }
 
-fn life_days() -> u64 {
+fn default_validity_days() -> u64 {
     365
 }
 

@@ -36,43 +36,62 @@ pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>> {
 pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<String>> {
     // A key holder who arrives after the founding, for example with a new token, has no steps to run.
     let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
-    let mut added = vec![
+
+    // The steps to report are those whose file is absent now and present afterwards.
+    let mut new_steps = vec![
         (CeremonyRound::Keys, "Created your keys."),
         (CeremonyRound::Draft, "Certified the issuing CA, and wrote version 0."),
         (CeremonyRound::Signature, "Signed version 0."),
     ];
-    added.retain(|(round, _)| !folder.step_path(role, *round).exists());
-    let has_reached = |round| folder.waiting().is_none_or(|(waiting, _)| waiting >= round);
+    new_steps.retain(|(round, _)| !folder.step_path(role, *round).exists());
+
     match role {
-        ISSUING => {
-            turns::issuing_key(&folder, holder)?;
-            if has_reached(CeremonyRound::Signature) {
-                words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
-                eprintln!("This certifies your key. The officers must see the same.");
-            }
-        }
-        ROOT if has_reached(CeremonyRound::Draft) => {
-            turns::draft(&folder, holder)?;
-            let draft = folder.drafted()?;
-            words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
-            eprintln!("Compare this with what the officers see before they sign. Then lock the root's token away.");
-            files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
-        }
-        _ if folder.plan.officers.iter().any(|officer| officer == role) => {
-            turns::officer_keys(&folder, holder)?;
-            if has_reached(CeremonyRound::Signature) {
-                let draft = folder.drafted()?;
-                crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
-                words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
-                if consent::agrees(SIGN_QUESTION) {
-                    turns::signature(&folder, &draft, holder)?;
-                }
-            }
-        }
+        ISSUING => run_issuing_steps(&folder, holder)?,
+        ROOT if has_reached(&folder, CeremonyRound::Draft) => run_root_steps(&folder, holder)?,
+        _ if folder.plan.officers.iter().any(|officer| officer == role) => run_officer_steps(&folder, holder)?,
         _ => {}
     }
-    added.retain(|(round, _)| folder.step_path(role, *round).exists());
-    Ok(added.into_iter().map(|(_, text)| text.to_owned()).collect())
+
+    new_steps.retain(|(round, _)| folder.step_path(role, *round).exists());
+    Ok(new_steps.into_iter().map(|(_, text)| text.to_owned()).collect())
+}
+
+fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
+    turns::issuing_key(folder, holder)?;
+    if has_reached(folder, CeremonyRound::Signature) {
+        words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
+        eprintln!("This certifies your key. The officers must see the same.");
+    }
+    Ok(())
+}
+
+fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
+    turns::draft(folder, holder)?;
+
+    let draft = folder.drafted()?;
+    words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    eprintln!("Compare this with what the officers see before they sign. Then lock the root's token away.");
+    files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())
+}
+
+fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
+    turns::officer_keys(folder, holder)?;
+    if !has_reached(folder, CeremonyRound::Signature) {
+        return Ok(());
+    }
+
+    let draft = folder.drafted()?;
+    crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
+    words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    if consent::agrees(SIGN_QUESTION) {
+        turns::signature(folder, &draft, holder)?;
+    }
+    Ok(())
+}
+
+/// Whether all rounds before `round` are complete.
+fn has_reached(folder: &CeremonyDirectory, round: CeremonyRound) -> bool {
+    folder.waiting().is_none_or(|(incomplete_round, _)| incomplete_round >= round)
 }
 
 /// Writes the consortium's public files once all steps are there, and returns whether it did. Fails for another consortium id.
@@ -86,5 +105,8 @@ pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Resu
 }
 
 fn open(path: &Path) -> Result<Option<CeremonyDirectory>> {
-    path.join(PLAN_FILE).exists().then(|| CeremonyDirectory::open(path)).transpose()
+    if !path.join(PLAN_FILE).exists() {
+        return Ok(None);
+    }
+    CeremonyDirectory::open(path).map(Some)
 }

@@ -32,30 +32,35 @@ impl CeremonyKeys {
     /// Checks the first round: officers' steps in ascending role, and that of the issuing CA.
     pub(super) fn check(
         plan: CeremonyPlan,
-        officers: &[SignedCeremonyStep],
-        issuing: &SignedCeremonyStep,
+        officer_steps: &[SignedCeremonyStep],
+        issuing_step: &SignedCeremonyStep,
     ) -> Result<Self, CeremonyError> {
-        let start = plan.head();
-        if officers.len() != plan.officers.len() {
+        let plan_digest = plan.head();
+        if officer_steps.len() != plan.officers.len() {
             return Err(CeremonyError::OtherOfficers);
         }
-        let mut seats = Vec::new();
-        for (role, step) in plan.officers.iter().zip(officers) {
-            let CeremonyAction::OfficerKeys(officer) = step.read(role, &start)?.act else {
+
+        // Each step is signed with the keys that it announces, which proves that its author holds them.
+        let mut officers = Vec::new();
+        for (role, step) in plan.officers.iter().zip(officer_steps) {
+            let CeremonyAction::OfficerKeys(officer) = step.read(role, &plan_digest)?.act else {
                 return Err(CeremonyError::Act(role.clone()));
             };
             if officer.role != *role {
                 return Err(CeremonyError::Role { expected: role.clone(), found: officer.role });
             }
             step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
-            seats.push(officer);
+            officers.push(officer);
         }
-        let CeremonyAction::IssuingKey(key) = issuing.read(ISSUING, &start)?.act else {
+
+        let CeremonyAction::IssuingKey(issuing_key) = issuing_step.read(ISSUING, &plan_digest)?.act else {
             return Err(CeremonyError::Act(ISSUING.to_owned()));
         };
-        issuing.check_signature(ISSUING, &StepSigner::Authority(key.clone()))?;
-        let round: Vec<&SignedCeremonyStep> = officers.iter().chain([issuing]).collect();
-        Ok(Self { plan, head: head_after(&start, &round), officers: seats, issuing: key })
+        issuing_step.check_signature(ISSUING, &StepSigner::Authority(issuing_key.clone()))?;
+
+        // The next round commits to this digest, so no step can be replaced later.
+        let round: Vec<&SignedCeremonyStep> = officer_steps.iter().chain([issuing_step]).collect();
+        Ok(Self { plan, head: head_after(&plan_digest, &round), officers, issuing: issuing_key })
     }
 
     /// Encodes version 0 together with the plan's choice of renewal.
@@ -99,25 +104,28 @@ pub(super) struct CeremonyDraft {
 }
 
 impl CeremonyDraft {
-    pub(super) fn check(seated: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
-        let said = step.read(ROOT, &seated.head)?;
-        let CeremonyAction::Draft { root, issuing, body: bytes } = said.act else {
+    /// Checks the second round: the root's signature, both certificates, and that version 0 is exactly as planned.
+    pub(super) fn check(keys: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
+        let step_body = step.read(ROOT, &keys.head)?;
+        let CeremonyAction::Draft { root, issuing, body: bytes } = step_body.act else {
             return Err(CeremonyError::Act(ROOT.to_owned()));
         };
+
         let root_certificate = parse(&root.0)?;
         let issuing_certificate = parse(&issuing.0)?;
         step.check_signature(ROOT, &StepSigner::Authority(public_key(&root_certificate)?))?;
-        check_issued(&root_certificate, &root_certificate, said.at)?;
-        check_issued(&issuing_certificate, &root_certificate, said.at)?;
-        if public_key(&issuing_certificate)? != seated.issuing {
+        check_issued(&root_certificate, &root_certificate, step_body.at)?;
+        check_issued(&issuing_certificate, &root_certificate, step_body.at)?;
+        if public_key(&issuing_certificate)? != keys.issuing {
             return Err(CeremonyError::OtherIssuingKey);
         }
+
         let body: RosterBody = codec::decode(&bytes, ROSTER_BYTES_MAX)?;
         check_body(&body)?;
-        if seated.encode(&seated.body(&root.0, body.nonce, body.issued))? != bytes {
+        if keys.encode(&keys.body(&root.0, body.nonce, body.issued))? != bytes {
             return Err(CeremonyError::NotAsPlanned);
         }
-        Ok(Self { head: head_after(&seated.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })
+        Ok(Self { head: head_after(&keys.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })
     }
 
     pub(super) fn consortium(&self) -> ConsortiumId {
@@ -149,6 +157,7 @@ impl CompletedCeremony {
             step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
             signatures.push(RosterSignature { role: role.clone(), signatures: given });
         }
+
         // Also rejects missing signatures: every officer must sign version 0.
         let signed = SignedRoster::new(draft.bytes.clone(), signatures);
         let chain = RosterChain::found(&draft.consortium(), &signed, &Verifier)?;

@@ -38,8 +38,8 @@ impl Transcript {
 
     /// Verifies all three rounds.
     pub(super) fn verify(&self) -> Result<CompletedCeremony, CeremonyError> {
-        let seated = CeremonyKeys::check(CeremonyPlan::parse(&self.plan)?, &self.officers, &self.issuing)?;
-        let draft = CeremonyDraft::check(&seated, &self.draft)?;
+        let keys = CeremonyKeys::check(CeremonyPlan::parse(&self.plan)?, &self.officers, &self.issuing)?;
+        let draft = CeremonyDraft::check(&keys, &self.draft)?;
         if self.signatures.len() != self.officers.len() {
             return Err(CeremonyError::OtherOfficers);
         }

@@ -40,24 +40,27 @@ pub(super) fn issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Res
 
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
 pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
-    let seated = folder.seated()?;
-    let make = || {
+    let founding_keys = folder.seated()?;
+    let make_step = || {
         let now = clock::now();
         let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
-        let root = root_certificate(&key, &seated.plan.name, now)?;
-        let issuing = issuing_certificate(&key, &seated.issuing, &seated.plan.name, now)?;
-        let body = seated.body(&root, random_bytes()?, now);
+        let root = root_certificate(&key, &founding_keys.plan.name, now)?;
+        let issuing = issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
+
+        let body = founding_keys.body(&root, random_bytes()?, now);
         check_body(&body)?;
         let act = CeremonyAction::Draft {
             root: CertificateDer(root),
             issuing: CertificateDer(issuing),
-            body: seated.encode(&body)?,
+            body: founding_keys.encode(&body)?,
         };
-        let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(seated.head, ROOT, act))?;
-        CeremonyDraft::check(&seated, &step)?;
+
+        let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(founding_keys.head, ROOT, act))?;
+        CeremonyDraft::check(&founding_keys, &step)?;
         Ok(step)
     };
-    folder.add(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make)
+
+    folder.add(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
 }
 
 /// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is

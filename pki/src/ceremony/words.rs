@@ -1,7 +1,5 @@
 //! Human-readable ceremony output: the draft, the consortium id as digits and QR code, and the printed summary.
 
-use std::fmt::Write;
-
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::extensions::RosterExtensions;
@@ -89,30 +87,34 @@ pub(super) fn step(step: &StepBody) -> String {
 }
 
 /// The page that is printed, signed by hand by everybody present, and kept with the root's token.
-pub(super) fn page(founded: &CompletedCeremony) -> String {
-    let roster = &founded.draft.body;
-    let id = founded.draft.consortium();
-    let mut page = String::new();
-    let mut line = |text: &str| {
-        let _ = writeln!(page, "{text}");
-    };
-    line(&format!("FOUNDING OF `{}`, {}", roster.name, clock::words(roster.issued)));
-    line("");
-    line("Consortium id, in hexadecimal, in digits for the telephone, and to scan:");
+pub(super) fn page(ceremony: &CompletedCeremony) -> String {
+    let roster = &ceremony.draft.body;
+    let id = ceremony.draft.consortium();
+    let mut lines = vec![format!("FOUNDING OF `{}`, {}", roster.name, clock::words(roster.issued)), String::new()];
+
+    lines.push("Consortium id, in hexadecimal, in digits for the telephone, and to scan:".to_owned());
     let hex = id.to_string();
-    let (first, second) = hex.split_at(hex.len() / 2);
-    [first, second].into_iter().for_each(|half| line(&format!("  {half}")));
-    spoken(&id).iter().for_each(|groups| line(&format!("  {groups}")));
-    qr_code(&id, QrBackground::Paper).iter().for_each(|row| line(row));
-    line(&format!("Root certificate, SHA-256  {}", short_hex(&roster.root_certificate)));
-    line(&format!("Transcript, SHA-256        {}", short_hex(&founded.head)));
-    line(&format!("Officers, {} of {} sign every roster:", roster.quorum, roster.officers.len()));
-    roster.officers.iter().for_each(|officer| line(&format!("  {}", seat(officer))));
-    line("");
-    line("Present (role, signature by hand):");
-    roster.officers.iter().for_each(|officer| line(&format!("  {:<16} ______________________________", officer.role)));
-    line("  witness          ______________________________");
-    page
+    let (first_half, second_half) = hex.split_at(hex.len() / 2);
+    lines.push(format!("  {first_half}"));
+    lines.push(format!("  {second_half}"));
+    lines.extend(spoken(&id).iter().map(|groups| format!("  {groups}")));
+    lines.extend(qr_code(&id, QrBackground::Paper));
+
+    lines.push(format!("Root certificate, SHA-256  {}", short_hex(&roster.root_certificate)));
+    lines.push(format!("Transcript, SHA-256        {}", short_hex(&ceremony.head)));
+    lines.push(format!("Officers, {} of {} sign every roster:", roster.quorum, roster.officers.len()));
+    for officer in &roster.officers {
+        lines.push(format!("  {}", seat(officer)));
+    }
+
+    lines.push(String::new());
+    lines.push("Present (role, signature by hand):".to_owned());
+    for officer in &roster.officers {
+        lines.push(format!("  {:<16} ______________________________", officer.role));
+    }
+    lines.push("  witness          ______________________________".to_owned());
+
+    lines.join("\n") + "\n"
 }
 
 pub(super) fn head(head: &TranscriptDigest) -> String {

@@ -37,12 +37,13 @@ struct Server {
 
 type Client = ConnectInfo<SocketAddr>;
 
-/// Serves until SIGINT or SIGTERM.
+/// Serves the issuing service's HTTP routes until SIGINT or SIGTERM, and then lets open requests finish.
 pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::io::Result<()> {
-    let callers = ConnectionLimitListener::listen(address).await?;
+    let listener = ConnectionLimitListener::listen(address).await?;
     let mut interrupted = signal(SignalKind::interrupt())?;
-    let mut ended = signal(SignalKind::terminate())?;
-    tracing::info!(address = %axum::serve::Listener::local_addr(&callers)?, "the issuing desk is open");
+    let mut terminated = signal(SignalKind::terminate())?;
+    tracing::info!(address = %axum::serve::Listener::local_addr(&listener)?, "the issuing desk is open");
+
     let server = Server {
         service: Arc::new(service),
         workers: Arc::new(Semaphore::new(WORKERS)),
@@ -57,14 +58,15 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
         .route("/v1/crl", get(revocation_list))
         .with_state(server)
         .into_make_service_with_connect_info::<SocketAddr>();
-    let end = async move {
+
+    let shutdown = async move {
         tokio::select! {
             _ = interrupted.recv() => {}
-            _ = ended.recv() => {}
+            _ = terminated.recv() => {}
         }
     };
     // axum provides `ConnectInfo` for a custom listener only through `tap_io`.
-    axum::serve(callers.tap_io(|_| {}), router).with_graceful_shutdown(end).await
+    axum::serve(listener.tap_io(|_| {}), router).with_graceful_shutdown(shutdown).await
 }
 
 async fn status(State(server): State<Server>, client: Client) -> Response {

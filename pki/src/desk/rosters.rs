@@ -52,13 +52,16 @@ impl RosterStore {
         cache.save(&self.saved).and(outcome)
     }
 
+    /// Locks the cached chain, extends it from any roster file that has changed, and saves it if it grew.
     fn refreshed(&self) -> MutexGuard<'_, CachedChain> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let has_failed_before = cache.is_unsaved;
+
         let mut states = cache.files;
         for (path, known) in [&self.saved, &self.offered].into_iter().zip(&mut states) {
             let state = file_state(path);
-            if std::mem::replace(known, state) == state || state.is_none() {
+            let previous_state = std::mem::replace(known, state);
+            if state == previous_state || state.is_none() {
                 continue;
             }
             if let Err(error) = membership::read(path).and_then(|file| cache.extend(&file.rosters)) {
@@ -66,6 +69,7 @@ impl RosterStore {
             }
         }
         cache.files = states;
+
         // Every request retries a failed write, but only the first failure is logged here.
         if let Err(error) = cache.save(&self.saved)
             && !has_failed_before

@@ -96,6 +96,7 @@ impl IssuingService {
         Ok(list.to_der().map_err(CertificateError::from)?)
     }
 
+    /// Authenticates an active hub's renewal request, and returns the hub with a certificate chain for its TLS key.
     fn certify(&self, chain: &RosterChain, request: &[u8]) -> Result<(CertificateApplicant, [Vec<u8>; 3])> {
         // An enrolment request is refused here: it is not signed by the authentication key that the roster lists now.
         RenewalRequest::from_bytes(request)?;
@@ -106,9 +107,12 @@ impl IssuingService {
         if !roster.is_active(hub) {
             return Err(PkiError::NotListed(hub.to_string()));
         }
+
         let _issuing = self.issuing.lock().unwrap_or_else(PoisonError::into_inner);
         let authority = self.authority()?;
         crl::check_not_revoked(&authority, hub, key)?;
+
+        // Repeated requests get the same certificate, so that a hub cannot fill the register.
         let is_reusable = |certificate: &&Certificate| {
             is_recent(certificate)
                 && public_key(certificate).is_ok_and(|certified| certified == *key)
@@ -119,6 +123,7 @@ impl IssuingService {
             Some(recent) => authority.with_issuers(recent)?,
             None => authority.certify(chain, hub, key)?,
         };
+
         tracing::info!(%hub, domain = roster.hub(hub).map(|entry| entry.domain.as_str()), "certificate sent");
         Ok((applicant, certificates))
     }

@@ -225,7 +225,7 @@ impl PkiError {
         Self::BadValue { what, value: value.to_string() }
     }
 
-    /// 1 failure, 2 usage, 5 not found, 7 token, 9 integrity.
+    /// The program's exit code for this error: 1 failure, 2 usage, 5 not found, 7 token, 9 integrity.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Read { source, .. } | Self::Source(SourceError::Read { source, .. })
@@ -241,7 +241,11 @@ impl PkiError {
             | Self::NoSeat(_)
             | Self::NoVersion(_)
             | Self::NothingIssued(_)
-            | Self::NotRegistered(_) => NOT_FOUND,
+            | Self::NotRegistered(_)
+            | Self::Packet(PacketError::NoRoster | PacketError::NoPlan | PacketError::NoRequest { .. })
+            | Self::Ceremony(CeremonyError::Missing { .. }) => NOT_FOUND,
+
+            // The command line, or a file that the user wrote, is wrong.
             Self::ConsortiumId(_)
             | Self::Seated(_)
             | Self::GroupExists(_)
@@ -255,26 +259,52 @@ impl PkiError {
             | Self::Partners(_)
             | Self::Source(_)
             | Self::Policies(_)
-            | Self::NotConfirmed => USAGE,
-            Self::IdFromExchange | Self::NoChange | Self::NoWorkdir | Self::ForeignWorkdir | Self::OtherWorkdir(_) => {
+            | Self::NotConfirmed
+            | Self::IdFromExchange
+            | Self::NoChange
+            | Self::NoWorkdir
+            | Self::ForeignWorkdir
+            | Self::OtherWorkdir(_)
+            | Self::Packet(PacketError::NoConsortium)
+            | Self::Ceremony(CeremonyError::Plan(_) | CeremonyError::Term { .. } | CeremonyError::OtherOfficers) => {
                 USAGE
             }
-            Self::UnusableRoster { source, .. } | Self::UnusableFile { source, .. } => source.exit_code(),
-            Self::Packet(PacketError::NoConsortium) => USAGE,
-            Self::Packet(PacketError::NoRoster | PacketError::NoPlan | PacketError::NoRequest { .. }) => NOT_FOUND,
+
             Self::Token(_) | Self::InOffice { .. } | Self::PinsDiffer | Self::LabelTaken(_) => TOKEN,
-            Self::Ceremony(CeremonyError::Plan(_) | CeremonyError::Term { .. } | CeremonyError::OtherOfficers) => USAGE,
-            Self::Ceremony(CeremonyError::Missing { .. }) => NOT_FOUND,
-            Self::Read { .. } | Self::Write { .. } | Self::Exists { .. } | Self::Issue(_) | Self::Randomness(_) => {
-                FAILURE
-            }
-            Self::Busy | Self::Serve { .. } | Self::Hub { .. } | Self::TooMany { .. } => FAILURE,
+
+            Self::Read { .. }
+            | Self::Write { .. }
+            | Self::Exists { .. }
+            | Self::Issue(_)
+            | Self::Randomness(_)
+            | Self::Busy
+            | Self::Serve { .. }
+            | Self::Hub { .. }
+            | Self::TooMany { .. } => FAILURE,
+
+            // These only add a path to another error.
+            Self::UnusableRoster { source, .. } | Self::UnusableFile { source, .. } => source.exit_code(),
+
+            // What remains is an input that failed verification.
             _ => INTEGRITY,
         }
     }
 
+    /// Advice on what to do next, which is printed below the error message.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
+            // Nested errors bring their own advice.
+            Self::Ceremony(error) => error.hint(),
+            Self::Packet(error) => Some(error.hint()),
+            Self::UnusableFile { source, .. } => source.hint(),
+            _ => self.setup_hint().or_else(|| self.signing_hint()).or_else(|| self.input_hint()),
+        }
+    }
+
+    /// Advice for the user on errors with the token, a hub or the working directory. `None` for any other error.
+    fn setup_hint(&self) -> Option<&'static str> {
+        match self {
+            // Reaching the token or a hub.
             Self::Token(KeyStoreError::PinRefused) => {
                 Some("run the command again with the right PIN; this counted as one failed login")
             }
@@ -287,6 +317,8 @@ impl PkiError {
             Self::Hub { .. } => {
                 Some("ask the hub's operator for the address of its HTTPS API, its certificate (--ca) and your key")
             }
+
+            // The working directory and its files.
             Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
             Self::IdFromExchange => {
                 Some("ask an officer to read it to you: `cresset-pki ceremony id` shows the digits")
@@ -298,6 +330,13 @@ impl PkiError {
             }
             Self::SignedTwins { .. } => Some("keep all files and tell the other officers: somebody signed twice"),
             Self::WrongKind { .. } => Some("`cresset-pki inspect FILE` shows what a file contains"),
+            _ => None,
+        }
+    }
+
+    /// Advice for the user on errors in signing or verifying a roster. `None` for any other error.
+    fn signing_hint(&self) -> Option<&'static str> {
+        match self {
             Self::NotConfirmed => Some("answer `yes` at a terminal; in a script, pass --yes"),
             Self::OthersSuspension { .. } => Some("a quorum can replace that officer's keys"),
             Self::Approval(ApprovalError::Quorum { .. }) => {
@@ -325,6 +364,13 @@ impl PkiError {
             Self::Roster(RosterError::UnresolvedTwin(_)) => Some(
                 "`cresset-pki roster next` proposes the version that resolves the conflicting rosters; sign and assemble it first",
             ),
+            _ => None,
+        }
+    }
+
+    /// Advice for the user on options and files that are unsuitable or out of date. `None` for any other error.
+    fn input_hint(&self) -> Option<&'static str> {
+        match self {
             Self::NoBackups { .. } => Some(
                 "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
@@ -334,15 +380,14 @@ impl PkiError {
             Self::Group(GroupError::Fault(GroupDocumentError::RefusedMember(_))) => {
                 Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")
             }
+
             Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
             Self::RosterExpired(_) => Some(
                 "get the newest packet from an officer; if there is none, their `cresset-pki continue` renews the roster",
             ),
             Self::Exists { .. } => Some("choose a new path; nothing is overwritten"),
             Self::InOffice { .. } => Some("use a separate token and directory for each consortium"),
-            Self::Ceremony(error) => error.hint(),
-            Self::Packet(error) => Some(error.hint()),
-            Self::UnusableFile { source, .. } => source.hint(),
+
             Self::Enrolment(EnrolmentError::Expired) | Self::Renewal(RenewalError::Overtaken) => {
                 Some("ask the hub for a new request")
             }

@@ -39,6 +39,7 @@ pub(super) fn call(address: &str, account: &HubAccount, message: &ProposalMessag
 async fn post(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage, Failure> {
     let request = client(account)?.post(format!("{address}{EXCHANGE_ROUTE}")).bearer_auth(&account.key);
     let mut response = request.header(CONTENT_TYPE, "application/cbor").body(message.to_bytes()).send().await?;
+
     let status = response.status();
     if status == StatusCode::FORBIDDEN {
         return Err("it refuses the key, which must be a valid one of an account of the kind `officer`".into());
@@ -47,6 +48,7 @@ async fn post(address: &str, account: &HubAccount, message: &ProposalMessage) ->
     } else if status != StatusCode::OK {
         return Err(format!("it responded with {status}").into());
     }
+
     let mut bytes = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         if bytes.len() + chunk.len() > MESSAGE_BYTES_MAX {
@@ -63,6 +65,7 @@ fn client(account: &HubAccount) -> Result<Client, Failure> {
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier(account.ca.as_deref())?))
         .with_no_client_auth();
+
     let mut builder = Client::builder()
         .use_preconfigured_tls(tls)
         .https_only(true)

@@ -39,6 +39,7 @@ pub(crate) fn run(arguments: &ConnectArguments, consortium: &ConsortiumId) -> Re
     let url = Url::parse(&arguments.address).ok().filter(|url| url.scheme() == "https" && url.username().is_empty());
     let url = url.ok_or_else(|| PkiError::bad_value("address (https://HOST:PORT)", &arguments.address))?;
     let address = url.as_str().trim_end_matches('/');
+
     let mut accounts = settings::read()?;
     let line = if arguments.forget {
         accounts.remove(address).ok_or_else(|| PkiError::bad_value("address of a connected hub", address))?;
@@ -50,6 +51,7 @@ pub(crate) fn run(arguments: &ConnectArguments, consortium: &ConsortiumId) -> Re
         accounts.insert(address.to_owned(), account);
         format!("Connected to {address}. `cresset-pki status` and `cresset-pki continue` use it from now on.")
     };
+
     settings::write(&accounts)?;
     Ok(CommandReport::new(vec![line], json!({ "hubs": Vec::from_iter(accounts.keys()) })))
 }

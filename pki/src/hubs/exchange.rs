@@ -32,16 +32,21 @@ pub(crate) struct HubExchange {
 }
 
 /// Sends each saved hub what it lacks, and fetches what it has. A hub that fails is only a warning, because files still work.
-pub(crate) fn exchange(consortium: &ConsortiumId, chain: Option<&RosterChain>, own: &Packet) -> Result<HubExchange> {
+pub(crate) fn exchange(
+    consortium: &ConsortiumId,
+    chain: Option<&RosterChain>,
+    own_parts: &Packet,
+) -> Result<HubExchange> {
     let mut result = HubExchange::default();
     for (address, account) in settings::read()? {
-        let (packet, report) = match with_hub(&address, &account, consortium, chain.cloned(), own) {
+        let (packet, report) = match with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
             Ok(response) => response,
             Err(error) => {
                 result.warnings.push(printable(&error.to_string()));
                 continue;
             }
         };
+
         let refusals = report.refusals.iter().take(REFUSALS_SHOWN_MAX);
         result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", printable(reason))));
         if report.is_isolated {
@@ -49,7 +54,10 @@ pub(crate) fn exchange(consortium: &ConsortiumId, chain: Option<&RosterChain>, o
                 "{address} is connected to no other hub: officers who use another hub need your packet as a file, and you need theirs"
             ));
         }
-        result.accepted_by.extend(report.refusals.is_empty().then(|| address.clone()));
+
+        if report.refusals.is_empty() {
+            result.accepted_by.push(address.clone());
+        }
         result.packets.push((address, packet));
     }
     Ok(result)
@@ -61,38 +69,47 @@ pub(super) fn with_hub(
     account: &HubAccount,
     consortium: &ConsortiumId,
     mut chain: Option<RosterChain>,
-    own: &Packet,
+    own_parts: &Packet,
 ) -> Result<(Packet, HubReport)> {
-    let failure = |cause: String| PkiError::Hub { address: address.to_owned(), cause };
-    let own = chain.as_ref().map(|chain| selection::carried(own, chain)).unwrap_or_default();
+    let hub_error = |cause: String| PkiError::Hub { address: address.to_owned(), cause };
+    let mut outgoing = Packet::default();
+    let mut request = ProposalMessage::default();
+    if let Some(chain) = &chain {
+        outgoing = selection::carried(own_parts, chain);
+        request.known_rosters.extend(chain.iter().map(|roster| roster.digest()));
+    }
+
     let mut refusals = BTreeSet::new();
     let mut is_isolated = true;
-    // What the hub has or was already sent, so that nothing that it refuses is sent twice.
     let mut at_hub = ProposalMessage::default();
-    let mut request = ProposalMessage::default();
-    request.known_rosters.extend(chain.iter().flat_map(|chain| chain.iter()).map(|roster| roster.digest()));
     for _ in 0..MESSAGES_MAX {
         let response = client::call(address, account, &request)?;
         let is_roster_new = extend(&mut chain, consortium, &response.rosters)
-            .map_err(|error| failure(format!("its roster is refused: {error}")))?;
+            .map_err(|error| hub_error(format!("its roster is refused: {error}")))?;
+
         let report = response.report.unwrap_or_default();
         // A roster with new keys for the hub restarts its sessions, so one report of isolation proves nothing.
         is_isolated &= report.is_isolated;
         refusals.extend(report.refusals.iter().take(REFUSALS_SHOWN_MAX).cloned());
+
+        // Count what was just sent as known to the hub, so that nothing that it refuses is sent twice.
         at_hub.known_parts.extend(response.known_parts);
         at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
         at_hub.known_rosters.extend(response.known_rosters);
         at_hub.known_rosters.extend(request.rosters.iter().map(|roster| roster_digest(&roster.body)));
-        request =
-            ProposalMessage::reply_to(&at_hub, own.parts().map(|part| (PartDigest::of(part), part)), chain.as_ref());
+        let offered_parts = outgoing.parts().map(|part| (PartDigest::of(part), part));
+        request = ProposalMessage::reply_to(&at_hub, offered_parts, chain.as_ref());
+
         if !is_roster_new && request.parts.is_empty() && request.rosters.is_empty() {
             // Each response repeats the open parts, so the last one has them all.
             let parts: Packet = response.parts.into_iter().collect();
-            let packet = selection::received(&parts, &chain.ok_or_else(|| failure("it sent no roster".to_owned()))?);
+            let chain = chain.ok_or_else(|| hub_error("it sent no roster".to_owned()))?;
+            let packet = selection::received(&parts, &chain);
             return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), is_isolated }));
         }
     }
-    Err(failure(format!("it has not finished after {MESSAGES_MAX} messages")))
+
+    Err(hub_error(format!("it has not finished after {MESSAGES_MAX} messages")))
 }
 
 /// Verifies rosters from the confirmed consortium id on. Returns whether the chain grew.

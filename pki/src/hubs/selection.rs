@@ -7,13 +7,13 @@ use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterVersion;
 use cresset_protocol::limits::{HUBS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
-use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
 use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::proposals::{CARRIED_KINDS, CERTIFICATE_CHAIN};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::welcome::CertificateDer;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use x509_cert::Certificate;
 use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode, EncodePem};
@@ -26,25 +26,12 @@ use crate::clock;
 pub(super) fn carried(packet: &Packet, chain: &RosterChain) -> Packet {
     let roster = chain.effective();
     let consortium = roster.consortium();
-    let approved_request = |bytes: &[u8]| {
-        let body = Approval::from_bytes(bytes).ok()?.verify(&roster, clock::now(), &Verifier).ok()?;
-        (body.verdict == ApprovalVerdict::Approve).then_some(body.request)
-    };
-    let approved: BTreeSet<_> = packet.of_kind(PartKind::DECISION).filter_map(approved_request).collect();
-    let signatures = packet.of_kind(PartKind::SIGNATURE).take(OFFICERS_MAX);
-    let signatures: Vec<RosterSignature> =
-        signatures.filter_map(|bytes| codec::decode(bytes, STATEMENT_BYTES_MAX).ok()).collect();
-    let next = RosterVersion(chain.current().version().0.saturating_add(1));
-    let is_signed = |body: &&[u8]| {
-        let message = roster_signing_bytes(&consortium, next, &roster_digest(body));
-        signatures.iter().any(|signature| {
-            let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);
-            officer.is_some_and(|officer| officer.keys.verify(&Verifier, &message, &signature.signatures))
-        })
-    };
-    let signed: Vec<&[u8]> = packet.of_kind(PartKind::PROPOSAL).take(OFFICERS_MAX).filter(is_signed).collect();
+    let approved = find_approved_requests(packet, &roster);
+    let next_version = RosterVersion(chain.current().version().0.saturating_add(1));
+    let signed = find_signed_proposals(packet, &roster, next_version);
     let proposed = signed.iter().filter_map(|body| codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX).ok()?.policy);
     let policies: BTreeSet<_> = proposed.chain(roster.body().policy).collect();
+
     let is_carried = |part: &&PacketPart| match part.kind {
         PartKind::JOIN_REQUEST => {
             Applicant::read(&part.bytes, &consortium).is_ok_and(|applicant| approved.contains(applicant.digest()))
@@ -56,6 +43,41 @@ pub(super) fn carried(packet: &Packet, chain: &RosterChain) -> Packet {
         kind => CARRIED_KINDS.contains(&kind),
     };
     packet.parts().filter(is_carried).cloned().collect()
+}
+
+/// The digests of the requests to join for which the packet has an officer's valid approval.
+fn find_approved_requests(packet: &Packet, roster: &VerifiedRoster) -> BTreeSet<[u8; 32]> {
+    let mut approved = BTreeSet::new();
+    for bytes in packet.of_kind(PartKind::DECISION) {
+        if let Ok(approval) = Approval::from_bytes(bytes)
+            && let Ok(body) = approval.verify(roster, clock::now(), &Verifier)
+            && body.verdict == ApprovalVerdict::Approve
+        {
+            approved.insert(body.request);
+        }
+    }
+    approved
+}
+
+/// The packet's proposals that at least one officer has signed as `version`.
+fn find_signed_proposals<'a>(packet: &'a Packet, roster: &VerifiedRoster, version: RosterVersion) -> Vec<&'a [u8]> {
+    // An officer signs one proposal per version, so `OFFICERS_MAX` bounds the work that a hub can cause.
+    let encoded = packet.of_kind(PartKind::SIGNATURE).take(OFFICERS_MAX);
+    let signatures: Vec<RosterSignature> =
+        encoded.filter_map(|bytes| codec::decode(bytes, STATEMENT_BYTES_MAX).ok()).collect();
+
+    let mut signed = Vec::new();
+    for body in packet.of_kind(PartKind::PROPOSAL).take(OFFICERS_MAX) {
+        let message = roster_signing_bytes(&roster.consortium(), version, &roster_digest(body));
+        let is_signed = signatures.iter().any(|signature| {
+            let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);
+            officer.is_some_and(|officer| officer.keys.verify(&Verifier, &message, &signature.signatures))
+        });
+        if is_signed {
+            signed.push(body);
+        }
+    }
+    signed
 }
 
 /// Turns a hub's parts into a packet as another key holder would have written it.

@@ -14,7 +14,7 @@ use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::verify::check_unsigned;
 use cresset_protocol::membership::welcome::WelcomeBundle;
-use cresset_protocol::membership::{RosterChain, RosterFile};
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 
 use crate::certificate::{parse_pem, public_key};
 use crate::clock;
@@ -22,26 +22,23 @@ use crate::error::Result;
 
 pub(super) const PEM_MARK: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
+/// Recognises the kind of a file and checks it against the newest roster.
+///
 /// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
 pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
     let roster = chain.current();
     let now = clock::now();
     let version = roster.version();
+
     if bytes.starts_with(super::PEM_MARK) {
-        let key = p384_spki_digest(&public_key(&parse_pem(bytes)?)?);
-        let listed = roster.hub_by_spki(&key);
-        return Ok(Some(listed.map_or_else(
-            || format!("version {version} lists no hub with this key"),
-            |hub| {
-                format!("version {version} lists this key for {} ({}), {}", hub.domain, hub.country, hub.status.word())
-            },
-        )));
+        return Ok(Some(describe_certificate_owner(bytes, &roster)?));
     }
     if let Ok(file) = RosterFile::from_bytes(bytes) {
-        let own = file.rosters.first().is_some_and(|first| consortium_id(&first.body) == roster.consortium());
-        let found = if own { "belongs to your consortium" } else { "belongs to ANOTHER consortium" };
-        return Ok(Some(found.to_owned()));
+        let is_ours = file.rosters.first().is_some_and(|first| consortium_id(&first.body) == roster.consortium());
+        let verdict = if is_ours { "belongs to your consortium" } else { "belongs to ANOTHER consortium" };
+        return Ok(Some(verdict.to_owned()));
     }
+
     // Several file types share the same outer structure; the body tells them apart.
     if let Ok(request) = EnrolmentRequest::from_bytes(bytes)
         && codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX).is_ok()
@@ -54,12 +51,9 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
         return Ok(Some(format!("name and key are not yet in roster version {version}")));
     }
     if let Ok(copy) = SealedContactDirectory::from_bytes(bytes) {
-        let reader = roster.body().associates.iter().find(|associate| associate.name == copy.to);
-        return Ok(Some(reader.map_or_else(
-            || format!("encrypted to a recipient that roster version {version} does not list"),
-            |reader| format!("for the {} `{}`", reader.role.word(), reader.name),
-        )));
+        return Ok(Some(describe_contacts_recipient(&copy, &roster)));
     }
+
     if let Ok(request) = RenewalRequest::from_bytes(bytes) {
         let body = request.authenticate(&roster, now, &Verifier)?;
         return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
@@ -68,6 +62,7 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
         request.check(&roster, now, &Verifier)?;
         return Ok(Some(format!("signed with the authentication key that version {version} lists")));
     }
+
     if let Ok(suspension) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX)
         && codec::decode::<SuspensionBody>(&suspension.body, STATEMENT_BYTES_MAX).is_ok()
     {
@@ -79,16 +74,39 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
         let word = if body.verdict == ApprovalVerdict::Approve { "approval" } else { "rejection" };
         return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
     }
+
     if let Ok(welcome) = WelcomeBundle::from_bytes(bytes) {
-        let hub = roster.hub(&welcome.hub);
-        return Ok(Some(hub.map_or_else(
-            || format!("for a hub that version {version} does not list"),
-            |hub| format!("for {} ({}), {}", hub.domain, hub.country, hub.status.word()),
-        )));
+        return Ok(Some(describe_welcome_recipient(&welcome, &roster)));
     }
     if codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).is_ok() {
         check_unsigned(&roster, bytes, now)?;
         return Ok(Some(format!("may follow version {version}, once a quorum has signed it")));
     }
+
     Ok(None)
+}
+
+fn describe_certificate_owner(pem: &[u8], roster: &VerifiedRoster) -> Result<String> {
+    let version = roster.version();
+    let key = p384_spki_digest(&public_key(&parse_pem(pem)?)?);
+    Ok(match roster.hub_by_spki(&key) {
+        Some(hub) => {
+            format!("version {version} lists this key for {} ({}), {}", hub.domain, hub.country, hub.status.word())
+        }
+        None => format!("version {version} lists no hub with this key"),
+    })
+}
+
+fn describe_contacts_recipient(copy: &SealedContactDirectory, roster: &VerifiedRoster) -> String {
+    match roster.body().associates.iter().find(|associate| associate.name == copy.to) {
+        Some(reader) => format!("for the {} `{}`", reader.role.word(), reader.name),
+        None => format!("encrypted to a recipient that roster version {} does not list", roster.version()),
+    }
+}
+
+fn describe_welcome_recipient(welcome: &WelcomeBundle, roster: &VerifiedRoster) -> String {
+    match roster.hub(&welcome.hub) {
+        Some(hub) => format!("for {} ({}), {}", hub.domain, hub.country, hub.status.word()),
+        None => format!("for a hub that version {} does not list", roster.version()),
+    }
 }

@@ -23,7 +23,12 @@ pub(crate) fn install(chain: &RosterChain, folder: &Path) -> Result<()> {
     // The issuing service calls this for concurrent requests.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(carried) = chain.ca_certificates().filter(|_| read(chain, folder).is_err()) else { return Ok(()) };
+
+    let Some(carried) = chain.ca_certificates() else { return Ok(()) };
+    if read(chain, folder).is_ok() {
+        return Ok(());
+    }
+
     files::write(&folder.join(ROOT_FILE), to_pem(&[&carried.root])?.as_bytes())?;
     // The new root may already have renewed the issuing CA's certificate.
     if read(chain, folder).is_err() {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_protocol::codec;
-use cresset_protocol::membership::root_handover::RootHandover;
+use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
 use serde_json::json;
 
 use super::{certificates, handover, review};
@@ -45,38 +45,47 @@ pub(crate) struct RootArguments {
     out: PathBuf,
 }
 
+/// Runs one step of replacing the root key: the new root's offer, or the old root's handover to that offer.
 pub(crate) fn run(command: &RootCommand) -> Result<CommandReport> {
     let (RootCommand::Offer(arguments) | RootCommand::HandOver { arguments, .. }) = command;
     let chain = membership::load(&arguments.chain)?;
     let old = certificates::current(&chain, &arguments.ceremony)?;
     let holder = Keyholder::open(&arguments.root)?;
-    let (new, result, next) = match command {
+
+    match command {
         RootCommand::Offer(_) => {
             let new = handover::offer(&holder, &chain, &old)?;
             files::write(&arguments.out, &codec::encode(&new))?;
-            (
-                new,
-                "Offer of",
-                "read this digest to the holder of the old root, who runs `cresset-pki root hand-over FILE`",
-            )
+
+            let next = "read this digest to the holder of the old root, who runs `cresset-pki root hand-over FILE`";
+            Ok(report_step("Offer of", &new, &arguments.out, next))
         }
         RootCommand::HandOver { offer, yes, .. } => {
-            let new = review::parse_offer(&files::read(offer, review::FILE_BYTES_MAX)?);
-            let new = new.ok_or_else(|| PkiError::bad_value("offer from `cresset-pki root offer`", offer.display()))?;
+            let Some(new) = review::parse_offer(&files::read(offer, review::FILE_BYTES_MAX)?) else {
+                return Err(PkiError::bad_value("offer from `cresset-pki root offer`", offer.display()));
+            };
             review::check_offer(&chain, &old, &new)?;
+
+            // Anybody can make a valid offer, so the holder must compare its keys over a second channel.
             eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
             consent::ask(handover::QUESTION, *yes)?;
-            files::write(&arguments.out, &codec::encode(&handover::sign(&holder, &chain, old, new.clone())?))?;
-            (new, "Handover to", "an officer runs `cresset-pki roster next --new-root FILE`")
+            let signed = handover::sign(&holder, &chain, old, new.clone())?;
+            files::write(&arguments.out, &codec::encode(&signed))?;
+
+            let next = "an officer runs `cresset-pki roster next --new-root FILE`";
+            Ok(report_step("Handover to", &new, &arguments.out, next))
         }
-    };
+    }
+}
+
+fn report_step(title: &str, new: &CaCertificates, out: &Path, next: &str) -> CommandReport {
     let key = review::fingerprint(&new.root);
     let lines = vec![
-        format!("{result} the new root key {key}."),
-        format!("  written to {}", arguments.out.display()),
+        format!("{title} the new root key {key}."),
+        format!("  written to {}", out.display()),
         format!("Next: {next}."),
     ];
-    Ok(CommandReport::new(lines, json!({ "key": key, "file": arguments.out })))
+    CommandReport::new(lines, json!({ "key": key, "file": out }))
 }
 
 /// Reads the file that `root hand-over` wrote.

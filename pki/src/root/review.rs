@@ -48,10 +48,12 @@ pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCer
     let issuing = parse(&new.issuing)?;
     check_issued(&root, &root, clock::now())?;
     check_issued(&issuing, &root, clock::now())?;
+
     let key = public_key(&root)?;
     if key == key_of(&old.root)? || is_retired(chain, &key) {
         return Err(PkiError::RootKeyReused);
     }
+
     let known = parse(&old.issuing)?;
     let has_same_name = issuing.tbs_certificate().subject() == known.tbs_certificate().subject();
     if !has_same_name || public_key(&issuing)? != public_key(&known)? {

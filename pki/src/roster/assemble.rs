@@ -17,21 +17,26 @@ use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
 use crate::{clock, files, membership, packet};
 
+/// Joins a proposed roster with its signatures, verifies it as a hub would, and writes the extended chain.
 pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
     let mut chain = membership::load(&arguments.chain)?;
     let body = packet::read_body(&arguments.body)?;
     let signatures = packet::read_signatures(&arguments.signature, &body, &chain.effective())?;
     let rescue = read_rescue(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
     let signed = SignedRoster { rescue, ..SignedRoster::new(body, signatures) };
+
     let newest = match chain.accept(&signed, clock::now(), &Verifier)? {
         RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster) => roster,
         RosterAcceptance::Known => return Err(PkiError::NoChange),
+
+        // The chain already has a different roster of this version. Never write such a conflict out.
         RosterAcceptance::Twin(_) => {
             let current = chain.current();
             return Err(PkiError::SecondDigest { version: current.version(), signed: current.digest() });
         }
     };
     files::write(&arguments.out, &chain.to_file().to_bytes())?;
+
     let roles: Vec<_> = signed.signatures.iter().map(|signature| signature.role.as_str()).collect();
     let lines = vec![
         format!("Version {} is valid, signed by {}.", newest.version(), roles.join(", ")),
@@ -46,9 +51,12 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, json))
 }
 
-/// Keeps only as many valid hub consents as needed, so that the roster stays small. If there are too few, invalid ones are included
-/// so that verification reports what is wrong with them.
-fn read_rescue(before: &VerifiedRoster, successor: &RosterDigest, files: &RescueFiles) -> Result<Option<RescueProof>> {
+/// Reads the root's endorsement and the hubs' consents, which authorise a roster when too few officers are left.
+fn read_rescue(
+    previous: &VerifiedRoster,
+    successor: &RosterDigest,
+    files: &RescueFiles,
+) -> Result<Option<RescueProof>> {
     let Some(endorsement) = &files.endorsement else { return Ok(None) };
     let endorsement: RootEndorsement =
         codec::decode(&files::read(endorsement, STATEMENT_BYTES_MAX)?, STATEMENT_BYTES_MAX)?;
@@ -57,14 +65,18 @@ fn read_rescue(before: &VerifiedRoster, successor: &RosterDigest, files: &Rescue
         let consent: Consent = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
         consents.push(consent);
     }
-    let needed = before.active_hubs().count() / 2 + 1;
-    let holds = |consent: &Consent| consent.agrees_to(before, successor, &Verifier).is_ok();
-    let (mut consents, faulty): (Vec<_>, Vec<_>) = consents.into_iter().partition(holds);
+
+    // A majority of the hubs must consent. Keep no more than that, one per log, so that the roster stays small.
+    let needed = previous.active_hubs().count() / 2 + 1;
+    let is_valid = |consent: &Consent| consent.agrees_to(previous, successor, &Verifier).is_ok();
+    let (mut consents, invalid): (Vec<_>, Vec<_>) = consents.into_iter().partition(is_valid);
     consents.sort_by_key(|consent| consent.log);
     consents.dedup_by_key(|consent| consent.log);
     consents.truncate(needed);
+
+    // With too few, include the invalid ones, so that verification reports what is wrong with them.
     if consents.len() < needed {
-        consents.extend(faulty);
+        consents.extend(invalid);
         consents.sort_by_key(|consent| consent.log);
         consents.dedup_by_key(|consent| consent.log);
     }

@@ -45,9 +45,11 @@ pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> V
     let partners = Partners::of(bytes).unwrap_or_default();
     let mut lines = changes(&before, new, bytes);
     lines.extend(recall::warnings_about_replaced_hubs(chain, &partners, new));
+
     let listed = Partners::of_roster(&before).unwrap_or_default();
     let agreed = Partners::of_chain(chain).unwrap_or_default();
-    let restored = partners.all().iter().filter(|it| listed.all().contains(it) && !agreed.all().contains(it));
+    let restored =
+        partners.all().iter().filter(|partner| listed.all().contains(partner) && !agreed.all().contains(partner));
     for Partner { name, .. } in restored {
         lines.push(format!("! partner {name} reverts to the terms that it had before the conflicting versions"));
     }
@@ -64,12 +66,14 @@ pub(super) fn is_changed(old: &RosterBody, group: &GroupEntry) -> bool {
     !old.groups.contains(group)
 }
 
-/// Describes a new entry with all its fields, or a changed entry with the fields that differ from `was`.
-fn entry_lines(name: &str, was: Option<Vec<DisplayField>>, is: &[DisplayField]) -> Vec<String> {
-    let mut lines = vec![format!("{} {name}", if was.is_some() { '~' } else { '+' })];
-    match was {
-        Some(was) => lines.extend(differences(&was, is).map(|difference| format!("    {difference}"))),
-        None => lines.extend(is.iter().map(|(what, value)| format!("    {what}: {value}"))),
+/// Describes a new entry with all its fields, or a changed entry with the fields that differ from `old_fields`.
+fn entry_lines(name: &str, old_fields: Option<Vec<DisplayField>>, new_fields: &[DisplayField]) -> Vec<String> {
+    let mut lines = vec![format!("{} {name}", if old_fields.is_some() { '~' } else { '+' })];
+    match old_fields {
+        Some(old_fields) => {
+            lines.extend(differences(&old_fields, new_fields).map(|difference| format!("    {difference}")))
+        }
+        None => lines.extend(new_fields.iter().map(|(field, value)| format!("    {field}: {value}"))),
     }
     lines
 }
@@ -78,14 +82,14 @@ fn hub_lines(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
     let mut lines = Vec::new();
     for hub in new {
         let name = format!("hub {} {} ({})", hub.country, hub.domain, hub.id);
-        let was = old.iter().find(|before| before.id == hub.id).map(hub_fields);
-        let is = hub_fields(hub);
-        if was.as_ref() != Some(&is) {
-            lines.extend(entry_lines(&name, was, &is));
+        let old_fields = old.iter().find(|before| before.id == hub.id).map(hub_fields);
+        let new_fields = hub_fields(hub);
+        if old_fields.as_ref() != Some(&new_fields) {
+            lines.extend(entry_lines(&name, old_fields, &new_fields));
         }
     }
-    let gone = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));
-    lines.extend(gone.map(|hub| format!("- hub {} {} ({})", hub.country, hub.domain, hub.id)));
+    let removed = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));
+    lines.extend(removed.map(|hub| format!("- hub {} {} ({})", hub.country, hub.domain, hub.id)));
     lines
 }
 
@@ -106,6 +110,7 @@ fn group_lines(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
             Some(_) => {}
         }
     }
+
     let dissolved = old.iter().filter(|group| !new.iter().any(|next| next.id == group.id));
     lines.extend(dissolved.map(|group| format!("- sharing group {}", group.id)));
     lines
@@ -114,46 +119,56 @@ fn group_lines(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
 fn associate_lines(old: &[Associate], new: &[Associate]) -> Vec<String> {
     let mut lines = Vec::new();
     for associate in new.iter().filter(|associate| !old.contains(associate)) {
-        let was = old.iter().find(|before| before.name == associate.name).map(associate_fields);
-        lines.extend(entry_lines(&format!("associate {}", associate.name), was, &associate_fields(associate)));
+        let old_fields = old.iter().find(|before| before.name == associate.name).map(associate_fields);
+        lines.extend(entry_lines(&format!("associate {}", associate.name), old_fields, &associate_fields(associate)));
     }
-    let gone = old.iter().filter(|before| !new.iter().any(|associate| associate.name == before.name));
-    lines.extend(gone.map(|associate| format!("- associate {}", associate.name)));
+    let removed = old.iter().filter(|before| !new.iter().any(|associate| associate.name == before.name));
+    lines.extend(removed.map(|associate| format!("- associate {}", associate.name)));
     lines
 }
 
 fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
     let mut lines = Vec::new();
     for officer in new.iter().filter(|officer| !old.contains(officer)) {
-        let was = old.iter().find(|before| before.role == officer.role).map(officer_fields);
-        lines.extend(entry_lines(&format!("officer {}", officer.role), was, &officer_fields(officer)));
+        let old_fields = old.iter().find(|before| before.role == officer.role).map(officer_fields);
+        lines.extend(entry_lines(&format!("officer {}", officer.role), old_fields, &officer_fields(officer)));
     }
-    let gone = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
-    lines.extend(gone.map(|officer| format!("- officer {}", officer.role)));
+    let removed = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
+    lines.extend(removed.map(|officer| format!("- officer {}", officer.role)));
     lines
 }
 
+/// Lists added (`+`), changed (`~`) and removed (`-`) partners, and warns (`!`) of links that stop working.
 fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Vec<String> {
+    let mut lines = Vec::new();
     let old = Partners::of_roster(before).unwrap_or_default();
-    let new = Partners::of(bytes);
-    let mut lines: Vec<String> =
-        new.as_ref().err().map(|error| format!("! no partners: {error}")).into_iter().collect();
-    let new = new.unwrap_or_default();
-    for partner in new.all() {
-        let known = old.named(&partner.name);
-        if known != Some(partner) {
-            let was = known.map(|known| partner_fields(known, body));
-            lines.extend(entry_lines(&format!("partner {}", partner.name), was, &partner_fields(partner, body)));
+    let new = match Partners::of(bytes) {
+        Ok(partners) => partners,
+        Err(error) => {
+            lines.push(format!("! no partners: {error}"));
+            Partners::default()
         }
+    };
+
+    for partner in new.all() {
+        let old_partner = old.named(&partner.name);
+        if old_partner != Some(partner) {
+            let old_fields = old_partner.map(|old_partner| partner_fields(old_partner, body));
+            lines.extend(entry_lines(&format!("partner {}", partner.name), old_fields, &partner_fields(partner, body)));
+        }
+
         // An unchanged partner can become invalid too, for example when its hub loses a role.
-        let fault = partner.check(body).err();
-        if fault != known.and_then(|known| known.check(before.body()).err()) {
-            lines.extend(fault.map(|fault| format!("! {fault}")));
+        let old_fault = old_partner.and_then(|old_partner| old_partner.check(before.body()).err());
+        if let Err(fault) = partner.check(body)
+            && old_fault.as_ref() != Some(&fault)
+        {
+            lines.push(format!("! {fault}"));
         }
     }
-    let gone = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
-    lines.extend(gone.map(|partner| format!("- partner {}", partner.name)));
-    lines.extend(old.all().iter().filter_map(|known| recall::warning(known, &new, body)));
+
+    let removed = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
+    lines.extend(removed.map(|partner| format!("- partner {}", partner.name)));
+    lines.extend(old.all().iter().filter_map(|old_partner| recall::warning(old_partner, &new, body)));
     lines
 }
 
@@ -165,7 +180,10 @@ fn differences<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Ite
 
 // The patterns below name every field, so that a new one cannot be forgotten here.
 
+/// The consortium-wide settings of a roster, as labels and values for comparing two versions.
 fn whole(body: &RosterBody) -> Vec<DisplayField> {
+    // No `..`, so that a new field cannot be forgotten. Those skipped are compared one by one elsewhere, or only
+    // place the version in its chain.
     let RosterBody {
         version: _,
         name,
@@ -185,6 +203,7 @@ fn whole(body: &RosterBody) -> Vec<DisplayField> {
         exceptions,
         associates: _,
     } = body;
+
     vec![
         ("name", name.clone()),
         ("nonce", short_hex(nonce)),
@@ -231,7 +250,9 @@ fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
     ]
 }
 
+/// A hub's roster entry, as labels and values for comparing two versions. Keys appear as fingerprints.
 fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
+    // No `..`: officers sign what this shows, so a new field must not compile until it is listed.
     let HubEntry {
         id: _,
         country,
@@ -248,6 +269,7 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         pq,
         vet_again,
     } = hub;
+
     let encryption = encryption_keys.iter().map(|entry| {
         format!("period {} from {} {}", entry.period, clock::words(entry.active_from), key(entry.key.as_bytes()))
     });
@@ -270,14 +292,14 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
 
 fn log_words(log: &LogEntry) -> String {
     let LogEntry { id, origin, keys } = log;
-    let mut words = format!("{origin} ({})", short_hex(id.as_bytes()));
+    let mut text = format!("{origin} ({})", short_hex(id.as_bytes()));
     for LogKeyPeriod { from, until, keys } in keys {
         let until = until.map_or_else(|| "open".to_owned(), clock::words);
         let classical = p384(&keys.p384);
         let post_quantum = key(keys.ml_dsa_65.as_bytes());
-        let _ = write!(words, " [{} to {until}: {classical}, {post_quantum}]", clock::words(*from));
+        let _ = write!(text, " [{} to {until}: {classical}, {post_quantum}]", clock::words(*from));
     }
-    words
+    text
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {

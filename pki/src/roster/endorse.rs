@@ -22,18 +22,22 @@ use crate::{clock, consent, files, membership, newest, packet, root};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
+/// Shows a proposed roster to the root's holder, and signs it with the root key in place of a lost quorum of
+/// officers.
 pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
-    let before = chain.effective();
+    let previous = chain.effective();
     let bytes = packet::read_body(&arguments.body)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     root::review::check_proposal(&chain, &body, &bytes)?;
     let digest = roster_digest(&bytes);
+
     let holder = Keyholder::open(&arguments.root)?;
     newest::check(&holder, &chain)?;
     sign::show(&body, digest, &changes::proposed(&chain, &body, &bytes));
     consent::ask("Sign this version with the root key?", arguments.yes)?;
 
+    // The chain carries the root's certificate only once the founding root has been replaced.
     let root_certificate = match chain.ca_certificates() {
         Some(carried) => carried.root.clone(),
         None => {
@@ -44,19 +48,24 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     if root::handover::held_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
         return Err(PkiError::WrongAuthority("current root: this root key has been replaced"));
     }
+
+    // Log in before writing the journal, so that a mistyped PIN commits to nothing. The journal refuses a second
+    // roster of this version, and stays locked until this one is signed.
     let store = holder.store()?;
     let mut journal = SigningJournal::open(&holder.directory)?;
     journal.commit(body.version, digest)?;
-    let message = rescue_signing_bytes(&before.consortium(), body.version, &digest);
+    let message = rescue_signing_bytes(&previous.consortium(), body.version, &digest);
     let signature = store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
     drop(journal);
+
     let endorsement = RootEndorsement { root_certificate, signature };
-    endorsement.verify(&before, body.version, &digest, &Verifier)?;
+    endorsement.verify(&previous, body.version, &digest, &Verifier)?;
     files::write(&arguments.out, &codec::encode(&endorsement))?;
+
     let lines = vec![
         format!("The root key agrees to version {} ({digest}).", body.version),
         format!("  written to {}", arguments.out.display()),
-        format!("  more than half of {} active hubs have to agree as well", before.active_hubs().count()),
+        format!("  more than half of {} active hubs have to agree as well", previous.active_hubs().count()),
     ];
     let json = json!({ "version": body.version.0, "digest": digest.to_string(), "file": arguments.out });
     Ok(CommandReport::new(lines, json))

@@ -53,6 +53,7 @@ pub(super) fn encode_requested(
     encode(chain, body, &changes, &arguments.partners)
 }
 
+/// Encodes the next version with its partners and extension fields, after applying the changes to both.
 fn encode(
     chain: &RosterChain,
     body: &RosterBody,
@@ -61,17 +62,26 @@ fn encode(
 ) -> Result<Vec<u8>> {
     let before = chain.effective();
     let mut fields = before.extensions().clone();
-    fields.renewal = changes.renewal.clone().or(fields.renewal);
+    if let Some(renewal) = &changes.renewal {
+        fields.renewal = Some(renewal.clone());
+    }
+
+    // These two describe a single version, so they are never inherited.
     fields.root.clone_from(&changes.root);
     fields.history_groups.clone_from(&changes.history_groups);
+
+    // A grant of history lasts as long as its hub is a member.
     fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
     if let Some(from) = changes.history_from {
         fields.history.extend(admitted(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
         fields.history.sort_by_key(|grant| grant.hub);
     }
-    let root_certificate =
-        changes.root.as_ref().map_or(body.root_certificate, |handover| handover.terms.new.root_digest());
-    let body = RosterBody { root_certificate, ..body.clone() };
+
+    let mut body = body.clone();
+    if let Some(handover) = &changes.root {
+        body.root_certificate = handover.terms.new.root_digest();
+    }
+
     let bytes = fields.append_to(&partners::encode_changed(chain, &body, partner_changes)?)?;
     root::review::check_proposal(chain, &body, &bytes)?;
     Ok(bytes)
@@ -99,12 +109,18 @@ pub(super) fn change_lines(old: &RosterExtensions, new: &RosterExtensions, body:
     if old.renewal != new.renewal {
         lines.push(format!("~ certificate renewal: {} -> {}", renewal_text(old), renewal_text(new)));
     }
-    lines.extend(new.root.iter().flat_map(|handover| root::review::change_lines(handover, body.issued)));
+
+    // A handover and a group's history belong to one version, so they are always new.
+    if let Some(handover) = &new.root {
+        lines.extend(root::review::change_lines(handover, body.issued));
+    }
     for id in &new.history_groups {
         lines.push(format!(
             "+ history of sharing group {id}: its members get its objects since its `history from` date"
         ));
     }
+
+    // First what only the old version has, then what only the new one has.
     for (sign, fields, other) in [('-', old, new), ('+', new, old)] {
         for grant in fields.history.iter().filter(|grant| !other.history.contains(grant)) {
             lines.push(format!("{sign} history for {}", grant_text(grant, body)));

@@ -21,27 +21,31 @@ use crate::{clock, encryption_key, membership, newest, officer};
 /// Decrypted group documents.
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
 
+/// Decrypts the sharing groups of the roster in force with an officer's key, and lists them as text and as JSON.
 pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
     newest::check(&holder, &chain)?;
     let documents = open_all(&roster, &holder)?;
+
     let mut lines = vec![format!("{} sharing groups in version {}", documents.len(), roster.version())];
     let mut groups = Vec::new();
     for document in documents.values() {
-        let words = GroupDescription::of(roster.body(), document);
+        let group = GroupDescription::of(roster.body(), document);
         let uuid = ObjectUuid(document.id.0).hyphenated();
-        lines.push(format!("  `{}` ({}) version {}", words.name, document.id, document.version));
+        lines.push(format!("  `{}` ({}) version {}", group.name, document.id, document.version));
         lines.push(format!("      UUID: {uuid}"));
-        lines.push(format!("      members: {}", words.members.join(", ")));
-        lines.push(format!("      history from: {}", words.history_from));
-        lines.push(format!("      post-quantum keys: {}", words.custody));
+        lines.push(format!("      members: {}", group.members.join(", ")));
+        lines.push(format!("      history from: {}", group.history_from));
+        lines.push(format!("      post-quantum keys: {}", group.custody));
+
         groups.push(json!({
-            "id": document.id.to_string(), "uuid": uuid, "version": document.version, "name": words.name, "members": words.members,
-            "history_from": document.history_from.0, "post_quantum_keys": words.custody,
+            "id": document.id.to_string(), "uuid": uuid, "version": document.version, "name": group.name, "members": group.members,
+            "history_from": document.history_from.0, "post_quantum_keys": group.custody,
         }));
     }
+
     Ok(CommandReport::new(lines, json!({ "version": roster.version().0, "groups": groups })))
 }
 
@@ -53,49 +57,76 @@ pub(super) fn rebuild(
     changes: &GroupChanges,
     officer: Option<&Keyholder>,
 ) -> Result<BTreeSet<GroupId>> {
-    let before = chain.effective();
-    let known = if changes.dissolve_unread || before.body().groups.is_empty() {
+    let previous = chain.effective();
+    let old_documents = if changes.dissolve_unread || previous.body().groups.is_empty() {
         GroupDocuments::new()
     } else {
-        open_all(&before, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
+        open_all(&previous, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
     };
-    let mut documents = known.clone();
-    for name in &changes.dissolve {
-        let id = find(&mut documents, name)?.id;
-        documents.remove(&id);
+
+    let mut documents = old_documents.clone();
+    change_names_and_members(chain, body, changes, &mut documents)?;
+
+    let mut granted = BTreeSet::new();
+    for document in documents.values() {
+        if let Some(old) = old_documents.get(&document.id)
+            && !document.members.is_subset(&old.members)
+        {
+            granted.insert(document.id);
+        }
     }
-    for text in &changes.rename_group {
-        rename(&mut documents, text)?;
-    }
-    let in_standing: BTreeSet<HubId> =
-        body.hubs.iter().filter(|hub| hub.status.in_standing()).map(|hub| hub.id).collect();
-    documents.values_mut().for_each(|document| document.members.retain(|id| in_standing.contains(id)));
-    let mut adopted = adopted_ids(chain, &changes.group_uuid)?;
-    for text in &changes.group {
-        set_members(body, &mut documents, text, &mut adopted)?;
-    }
-    if let Some(name) = adopted.into_keys().next() {
-        return Err(PkiError::GroupNotNew(name.to_owned()));
-    }
-    let gains_member =
-        |new: &&GroupDocument| known.get(&new.id).is_some_and(|old| !new.members.is_subset(&old.members));
-    let mut granted: BTreeSet<GroupId> = documents.values().filter(gains_member).map(|document| document.id).collect();
+    // A date without `NAME=` is for new hubs, not for a group.
     for text in changes.history_from.iter().filter(|text| text.contains('=')) {
         granted.insert(set_history(&mut documents, text)?);
     }
+
     for name in &changes.refuse_software_keys {
         find(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
     }
     for name in &changes.accept_software_keys {
         find(&mut documents, name)?.demand = None;
     }
+
     for document in documents.values_mut() {
-        number(chain, known.get(&document.id), document)?;
+        number(chain, old_documents.get(&document.id), document)?;
     }
-    let consortium = before.consortium();
+    let consortium = previous.consortium();
     let encrypted = documents.values().map(|document| encrypt_group_document(body, &consortium, document, body.issued));
     body.groups = encrypted.collect::<Result<_, _>>()?;
     Ok(granted)
+}
+
+/// Dissolves, renames and creates groups, and sets their members.
+fn change_names_and_members(
+    chain: &RosterChain,
+    body: &RosterBody,
+    changes: &GroupChanges,
+    documents: &mut GroupDocuments,
+) -> Result<()> {
+    for name in &changes.dissolve {
+        let id = find(documents, name)?.id;
+        documents.remove(&id);
+    }
+    for text in &changes.rename_group {
+        rename(documents, text)?;
+    }
+
+    // A hub that has left or was removed drops out of every group.
+    let member_hubs: BTreeSet<HubId> =
+        body.hubs.iter().filter(|hub| hub.status.in_standing()).map(|hub| hub.id).collect();
+    for document in documents.values_mut() {
+        document.members.retain(|id| member_hubs.contains(id));
+    }
+
+    // Each new group takes the id requested for it. One that is left over names no new group.
+    let mut requested_ids = adopted_ids(chain, &changes.group_uuid)?;
+    for text in &changes.group {
+        set_members(body, documents, text, &mut requested_ids)?;
+    }
+    if let Some(name) = requested_ids.into_keys().next() {
+        return Err(PkiError::GroupNotNew(name.to_owned()));
+    }
+    Ok(())
 }
 
 fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {

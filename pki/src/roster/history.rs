@@ -43,29 +43,41 @@ fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, json))
 }
 
-/// Lists every version, including conflicting rosters.
+/// Lists every roster version with its signers and its changes. Both rosters of a conflict are included.
 pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport> {
     let chain = show::open(arguments)?;
     let mut lines = Vec::new();
     let mut versions = Vec::new();
+
     for roster in chain.iter() {
-        let before = chain.before(roster);
-        let changes = before.map_or_else(Vec::new, |before| changes(before, roster.body(), &roster.signed().body));
-        let has_twin = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
+        let previous = chain.before(roster);
+        let changes = match previous {
+            Some(previous) => changes(previous, roster.body(), &roster.signed().body),
+            None => Vec::new(),
+        };
+        let has_conflict = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
         let agreed_by = agreed_by(&chain, roster);
+
         let issued = clock::words(roster.body().issued);
         lines.push(format!("Version {}, issued {issued}, {}", roster.version(), show::signed_by(roster)));
-        lines.extend(has_twin.then(|| "  ! one of two conflicting rosters: officers' keys were misused".to_owned()));
+        if has_conflict {
+            lines.push("  ! one of two conflicting rosters: officers' keys were misused".to_owned());
+        }
         if let Some(hubs) = &agreed_by {
             lines.push(format!("  ! without the old quorum: agreed to by root key, {}", hubs.join(", ")));
         }
-        lines.extend(before.map_or_else(|| vec!["  founded".to_owned()], |_| words(&changes)));
+        match previous {
+            Some(_) => lines.extend(words(&changes)),
+            None => lines.push("  founded".to_owned()),
+        }
+
         versions.push(json!({
             "version": roster.version().0, "digest": roster.digest().to_string(), "issued": roster.body().issued.0,
-            "expires": roster.body().expires.0, "signed_by": show::signers(roster), "twin": has_twin,
+            "expires": roster.body().expires.0, "signed_by": show::signers(roster), "twin": has_conflict,
             "without_quorum": agreed_by, "changes": changes,
         }));
     }
+
     Ok(CommandReport::new(lines, Value::Array(versions)))
 }
 

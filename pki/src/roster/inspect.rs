@@ -39,33 +39,35 @@ pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("endorsement", vec![line.to_owned()])))
 }
 
-/// A statement from a hub's log: its consent to a roster version, or its departure.
+/// Describes a statement from a hub's log: its consent to a roster version, or its departure. `None` for any other
+/// file.
 pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
-    let leaf = ProofFile::parse(&parsed.proof).map(|proof| proof.leaf);
-    let share = leaf.ok().and_then(|leaf| PublicShare::decode(&leaf, &parsed.log, &parsed.opening.share).ok());
-    let log = format!("  log         {}", parsed.log);
-    Ok(match share {
-        Some(PublicShare::Roster(RosterShare { version, successor: Some(digest), .. })) => Some((
-            "consent",
-            vec![
+    let Ok(proof) = ProofFile::parse(&parsed.proof) else { return Ok(None) };
+    let Ok(share) = PublicShare::decode(&proof.leaf, &parsed.log, &parsed.opening.share) else { return Ok(None) };
+
+    let log_line = format!("  log         {}", parsed.log);
+    match share {
+        PublicShare::Roster(RosterShare { version, successor: Some(digest), .. }) => {
+            let lines = vec![
                 "A hub's agreement to a version without a quorum (signatures not checked: that needs the roster)"
                     .into(),
-                log,
+                log_line,
                 format!("  agrees to   {digest}"),
                 format!("  after       version {version}"),
-            ],
-        )),
-        Some(PublicShare::Close(CloseShare { destruction: Some(destruction), .. })) => Some((
-            "departure",
-            vec![
+            ];
+            Ok(Some(("consent", lines)))
+        }
+        PublicShare::Close(CloseShare { destruction: Some(destruction), .. }) => {
+            let lines = vec![
                 "A hub's notice of departure (signatures not checked: that needs the roster)".into(),
-                log,
+                log_line,
                 format!("  it says     {}", destruction_words(destruction)),
-            ],
-        )),
-        _ => None,
-    })
+            ];
+            Ok(Some(("departure", lines)))
+        }
+        _ => Ok(None),
+    }
 }
 
 /// Describes what a departed hub declares it did with other hubs' data.

@@ -1,6 +1,7 @@
 //! Makes the unsigned body of the next version.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
@@ -43,21 +44,54 @@ pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer
     groups::rebuild(chain, body, &GroupChanges::default(), Some(officer)).map(drop)
 }
 
+/// Drafts the next roster version as the options ask, checks it, and writes it for the officers to sign.
 pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
-    let prev = chain.effective();
+    let previous = chain.effective();
     let mut body = draft(&chain, arguments.days);
     let now = body.issued;
+    let notes = apply_options(&chain, &mut body, arguments)?;
 
-    admit(&prev, &mut body, arguments)?;
-    let mut notes = continue_logs(&prev, &mut body, arguments)?;
-    notes.extend(record_departures(&prev, &mut body, arguments)?);
-    renew_keys(&chain, &mut body, arguments)?;
-    set_status(&mut body, &arguments.suspend, HubStatus::Suspended)?;
-    set_status(&mut body, &arguments.reinstate, HubStatus::Active)?;
-    set_status(&mut body, &arguments.remove, HubStatus::Removed)?;
-    remove_associates(&mut body, &arguments.remove_associate)?;
-    place::change(&mut body, arguments)?;
+    // Groups come last, because they are encrypted to the final hubs and officers. Only an officer can read the old ones.
+    let needs_officer = !previous.body().groups.is_empty() && !arguments.groups.dissolve_unread;
+    let officer = match &arguments.officer {
+        Some(config) if needs_officer => Some(Keyholder::open(config)?),
+        _ => None,
+    };
+    let history_groups = groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
+
+    let bytes = extensions::encode_requested(&chain, &body, arguments, history_groups)?;
+    let mut changes = changes::proposed(&chain, &body, &bytes);
+    changes.extend(notes);
+
+    // A version without changes is useful only to extend the validity, or to resolve a conflict.
+    if changes.is_empty() && !arguments.renew && !chain.is_disputed() {
+        return Err(PkiError::NoChange);
+    }
+
+    chain.check_unsigned(&bytes, now)?;
+    files::write(&arguments.out, &bytes)?;
+    Ok(report_proposal(&chain, &body, &bytes, &changes, &arguments.out))
+}
+
+/// Applies the options about members, settings and officers. Returns notes on what the roster itself does not record.
+fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
+    let previous = chain.effective();
+
+    // What applicants and hubs have requested.
+    admit(&previous, body, arguments)?;
+    let mut notes = continue_logs(&previous, body, arguments)?;
+    notes.extend(record_departures(&previous, body, arguments)?);
+    renew_keys(chain, body, arguments)?;
+
+    // What the officers decide about members.
+    set_status(body, &arguments.suspend, HubStatus::Suspended)?;
+    set_status(body, &arguments.reinstate, HubStatus::Active)?;
+    set_status(body, &arguments.remove, HubStatus::Removed)?;
+    remove_associates(body, &arguments.remove_associate)?;
+    place::change(body, arguments)?;
+
+    // Settings of the whole consortium.
     body.exceptions.extend(arguments.exception.iter().cloned());
     if let Some(text) = &arguments.policy {
         body.policy = policy::named(text)?;
@@ -65,20 +99,20 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
     if let Some(version) = arguments.wire_version {
         body.versions = VersionRange { min: version, max: version };
     }
-    officers::change(&mut body, &prev.consortium(), &arguments.officers)?;
-    let needs_officer = !prev.body().groups.is_empty() && !arguments.groups.dissolve_unread;
-    let officer = arguments.officer.as_deref().filter(|_| needs_officer).map(Keyholder::open).transpose()?;
-    let history_groups = groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
+    officers::change(body, &previous.consortium(), &arguments.officers)?;
 
-    let bytes = extensions::encode_requested(&chain, &body, arguments, history_groups)?;
-    let mut changes = changes::proposed(&chain, &body, &bytes);
-    changes.extend(notes);
-    if changes.is_empty() && !arguments.renew && !chain.is_disputed() {
-        return Err(PkiError::NoChange);
-    }
-    chain.check_unsigned(&bytes, now)?;
-    files::write(&arguments.out, &bytes)?;
-    let digest = roster_digest(&bytes);
+    Ok(notes)
+}
+
+/// Describes the proposal that was written to `out`. `bytes` is the encoding of `body`.
+fn report_proposal(
+    chain: &RosterChain,
+    body: &RosterBody,
+    bytes: &[u8],
+    changes: &[String],
+    out: &Path,
+) -> CommandReport {
+    let digest = roster_digest(bytes);
     let mut lines = vec![format!("Version {} of `{}`, not signed yet", body.version, body.name)];
     lines.push(format!("  digest {digest}"));
     if chain.is_disputed() {
@@ -89,92 +123,121 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
         );
     }
     lines.extend(changes.iter().map(|change| format!("  {change}")));
-    let RosterBody { quorum, officers, .. } = prev.body();
-    lines.push(format!("  written to {}; {quorum} of {} officers sign it", arguments.out.display(), officers.len()));
+
+    // The officers of the previous version sign, even if this one replaces them.
+    let previous = chain.effective();
+    let RosterBody { quorum, officers, .. } = previous.body();
+    lines.push(format!("  written to {}; {quorum} of {} officers sign it", out.display(), officers.len()));
+
     let json = json!({
-        "version": body.version.0, "digest": digest.to_string(), "changes": changes, "file": arguments.out,
+        "version": body.version.0, "digest": digest.to_string(), "changes": changes, "file": out,
     });
-    Ok(CommandReport::new(lines, json))
+    CommandReport::new(lines, json)
 }
 
+/// Adds each applicant of `--request` to the roster, if `--approval` holds a quorum of approvals for it.
 fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
-    let mut approvals = Vec::new();
-    let mut packed = BTreeSet::new();
-    for path in &arguments.approval {
-        match packet::read(path)? {
-            Some(packet) => packed.extend(packet.of_kind(PartKind::DECISION).map(<[u8]>::to_vec)),
-            None => {
-                let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
-                approvals.push(Approval::from_bytes(&bytes)?);
-            }
-        }
-    }
-    // A packet also holds the decisions of other officers, which may have been given as files too.
-    let mut packed = packed.iter().map(|bytes| Approval::from_bytes(bytes)).collect::<Result<Vec<_>, _>>()?;
-    packed.retain(|decision| !approvals.contains(decision));
+    let decisions = read_decisions(&arguments.approval)?;
     let now = clock::now();
-    let mut used = 0;
+
+    let mut used_files = 0;
     for path in &arguments.request {
-        let request = Applicant::load(path, &prev.consortium())?;
-        let about_it = |all: &[Approval]| -> Result<Vec<Approval>> {
-            let mut own = Vec::new();
-            for approval in all {
-                if approval.verify(prev, now, &Verifier)?.request == *request.digest() {
-                    own.push(approval.clone());
-                }
-            }
-            Ok(own)
-        };
-        let mut own = about_it(&approvals)?;
-        used += own.len();
-        // An officer's packet file may hold decisions about other requests too, so filter them.
-        own.extend(about_it(&packed)?);
-        request.admit(&own, prev, body, now)?;
+        let applicant = Applicant::load(path, &prev.consortium())?;
+        let mut approvals = select_decisions(&decisions.from_files, &applicant, prev, now)?;
+        used_files += approvals.len();
+        approvals.extend(select_decisions(&decisions.from_packets, &applicant, prev, now)?);
+        applicant.admit(&approvals, prev, body, now)?;
     }
-    if used < approvals.len() {
+
+    // A packet may hold decisions about other requests, but an unused file means that a request was forgotten.
+    if used_files < decisions.from_files.len() {
         return Err(PkiError::Needs("the request that each approval refers to"));
     }
     body.hubs.sort_by_key(|hub| hub.id);
     Ok(())
 }
 
+/// The officers' decisions on requests to join, not yet verified.
+struct SuppliedDecisions {
+    from_files: Vec<Approval>,
+    from_packets: Vec<Approval>,
+}
+
+fn read_decisions(paths: &[PathBuf]) -> Result<SuppliedDecisions> {
+    let mut from_files = Vec::new();
+    let mut packet_parts = BTreeSet::new();
+    for path in paths {
+        match packet::read(path)? {
+            Some(packet) => packet_parts.extend(packet.of_kind(PartKind::DECISION).map(<[u8]>::to_vec)),
+            None => {
+                let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
+                from_files.push(Approval::from_bytes(&bytes)?);
+            }
+        }
+    }
+
+    // A packet also holds the decisions of other officers, which may have been given as files too.
+    let mut from_packets =
+        packet_parts.iter().map(|bytes| Approval::from_bytes(bytes)).collect::<Result<Vec<_>, _>>()?;
+    from_packets.retain(|decision| !from_files.contains(decision));
+    Ok(SuppliedDecisions { from_files, from_packets })
+}
+
+/// Verifies all decisions, and returns those about this applicant.
+fn select_decisions(
+    decisions: &[Approval],
+    applicant: &Applicant,
+    roster: &VerifiedRoster,
+    now: UnixSeconds,
+) -> Result<Vec<Approval>> {
+    let mut selected = Vec::new();
+    for decision in decisions {
+        if decision.verify(roster, now, &Verifier)?.request == *applicant.digest() {
+            selected.push(decision.clone());
+        }
+    }
+    Ok(selected)
+}
+
 /// Adds the requested log generations; signing the roster is their only approval. Returns notes on where the previous logs end,
 /// which the roster does not record.
 fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
-    let mut ends = Vec::new();
+    let mut notes = Vec::new();
     for path in &arguments.generation {
         let request =
             SuccessionRequest::from_bytes(&files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::GenerationRequest])?)?;
         let checked = request.check(prev, body.issued, &Verifier)?;
         let hub = checked.manifest().hub;
+
         // A hub stops signing before it creates the next manifest.
         let end = key_period_end(body.issued, checked.manifest().created)?;
         body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, end));
-        let before = checked.before();
-        let reason = match before.reason {
+
+        let old_log = checked.before();
+        let reason = match old_log.reason {
             EndReason::Planned => "as planned",
             EndReason::Lost => "log entries were lost",
             EndReason::Forked => "it forked",
             EndReason::KeyCompromise => "a key was compromised",
         };
-        ends.push(format!("! log {} ends at size {}: {reason}", before.origin, before.size));
+        notes.push(format!("! log {} ends at size {}: {reason}", old_log.origin, old_log.size));
     }
-    Ok(ends)
+    Ok(notes)
 }
 
 /// Records hubs' departures, and returns what each declares about the data that it held.
 fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
-    let mut words = Vec::new();
+    let mut notes = Vec::new();
     for path in &arguments.left {
         let departure: Departure = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
         let checked = departure.departs(prev, &Verifier)?;
         let end = key_period_end(body.issued, checkpoint_time(&departure)?)?;
         for hub in body.hubs.iter_mut().filter(|hub| hub.id == checked.hub) {
             checked.apply(hub, end);
-            words.push(format!("! {} has left and says: {}", hub.domain, destruction_words(checked.destruction)));
+            notes.push(format!("! {} has left and says: {}", hub.domain, destruction_words(checked.destruction)));
         }
     }
-    Ok(words)
+    Ok(notes)
 }
 
 fn checkpoint_time(departure: &Departure) -> Result<UnixSeconds, ProvenLeafError> {
@@ -197,6 +260,7 @@ fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArgume
     let ahead = u64::try_from(arguments.changeover.as_secs()).ok().filter(|ahead| *ahead > 0);
     let bad = || PkiError::bad_value("changeover delay (must be positive)", arguments.changeover);
     let changeover = UnixSeconds(body.issued.0.saturating_add(ahead.ok_or_else(bad)?));
+
     for path in &arguments.renewal {
         let request =
             RenewalRequest::from_bytes(&files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::RenewalRequest])?)?;

@@ -15,15 +15,18 @@ use crate::{clock, files};
 /// Removes, replaces and adds officers. Like any change, this needs the previous version's quorum.
 pub(super) fn change(body: &mut RosterBody, consortium: &ConsortiumId, changes: &OfficerChanges) -> Result<()> {
     for role in &changes.remove_officer {
-        let seat = body.officers.iter().position(|officer| officer.role == *role);
-        body.officers.remove(seat.ok_or_else(|| PkiError::NoSeat(role.clone()))?);
+        let index = body.officers.iter().position(|officer| officer.role == *role);
+        body.officers.remove(index.ok_or_else(|| PkiError::NoSeat(role.clone()))?);
     }
+
     for path in &changes.replace_officer {
         let offered = read(path, consortium)?;
-        let seat = body.officers.iter_mut().find(|officer| officer.role == offered.role);
-        let seat = seat.ok_or_else(|| PkiError::NoSeat(offered.role.clone()))?;
-        *seat = offered;
+        let Some(officer) = body.officers.iter_mut().find(|officer| officer.role == offered.role) else {
+            return Err(PkiError::NoSeat(offered.role));
+        };
+        *officer = offered;
     }
+
     for path in &changes.add_officer {
         let offered = read(path, consortium)?;
         if body.officers.iter().any(|officer| officer.role == offered.role) {
@@ -31,6 +34,7 @@ pub(super) fn change(body: &mut RosterBody, consortium: &ConsortiumId, changes: 
         }
         body.officers.push(offered);
     }
+
     body.officers.sort_by(|a, b| a.role.cmp(&b.role));
     body.quorum = changes.quorum.unwrap_or(body.quorum);
     Ok(())

@@ -50,35 +50,49 @@ pub(super) fn open_changed(
 ) -> Result<Vec<GroupChangeReview>> {
     let consortium = prev.consortium();
     let recipient = StanzaRecipient::Officer(role.to_owned());
-    let open = |of: &RosterBody, entry: &GroupEntry| open_group_document(of, &consortium, entry, &recipient, pair);
-    // The group's previous version is shown only for comparison, so a failure to decrypt it can be ignored.
-    let before = |entry: &GroupEntry| {
-        let document = open(prev.body(), prev.group(&entry.id)?).ok().flatten()?;
-        Some(GroupDescription::of(prev.body(), &document))
-    };
-    let stays = body.officers.iter().any(|officer| officer.role == role && officer.encryption == *pair.public());
-    let mut opened = Vec::new();
+    let stays_in_office =
+        body.officers.iter().any(|officer| officer.role == role && officer.encryption == *pair.public());
+
+    let mut reviews = Vec::new();
     for entry in body.groups.iter().filter(|entry| is_changed(prev.body(), entry)) {
-        let content = if stays {
-            let document = open(body, entry)?.ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
+        let content = if stays_in_office {
+            let document = open_group_document(body, &consortium, entry, &recipient, pair)?
+                .ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
             document.check_members(body).map_err(GroupError::from)?;
-            GroupChangeContent::Open { now: GroupDescription::of(body, &document), before: before(entry) }
+            let before = describe_previous(prev, entry, &recipient, pair);
+            GroupChangeContent::Open { now: GroupDescription::of(body, &document), before }
         } else {
             GroupChangeContent::Closed
         };
-        opened.push(GroupChangeReview { entry: entry.clone(), content });
+        reviews.push(GroupChangeReview { entry: entry.clone(), content });
     }
-    let gone = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
-    for old in gone {
-        opened.push(GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before(old)) });
+
+    let dissolved = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
+    for old in dissolved {
+        let before = describe_previous(prev, old, &recipient, pair);
+        reviews.push(GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before) });
     }
-    Ok(opened)
+    Ok(reviews)
+}
+
+/// A group as it was in the previous roster. It is shown only for comparison, so a failure to decrypt it is ignored.
+fn describe_previous(
+    prev: &VerifiedRoster,
+    entry: &GroupEntry,
+    recipient: &StanzaRecipient,
+    pair: &EncryptionKeyPair,
+) -> Option<GroupDescription> {
+    let old_entry = prev.group(&entry.id)?;
+    let document = open_group_document(prev.body(), &prev.consortium(), old_entry, recipient, pair).ok()??;
+    Some(GroupDescription::of(prev.body(), &document))
 }
 
 impl GroupChangeReview {
+    /// Describes the change to this sharing group for the officer who is about to sign it.
     pub(super) fn lines(&self) -> Vec<String> {
         let id = &self.entry.id;
         let version = self.entry.version;
+
         match &self.content {
             GroupChangeContent::Closed => {
                 vec![format!(
@@ -97,20 +111,7 @@ impl GroupChangeReview {
             }
             GroupChangeContent::Open { now, before } => {
                 let mut lines = vec![format!("sharing group `{}` ({id}) version {version}", now.name)];
-                let fields = |words: &GroupDescription| {
-                    [
-                        ("name", words.name.clone()),
-                        ("members", words.members.join(", ")),
-                        ("history from", words.history_from.clone()),
-                        ("post-quantum keys", words.custody.to_owned()),
-                    ]
-                };
-                let before = before.as_ref().map(fields);
-                for (at, (what, value)) in fields(now).into_iter().enumerate() {
-                    lines.push(format!("    {what}: {value}"));
-                    let was = before.as_ref().and_then(|before| before.get(at)).filter(|(_, was)| *was != value);
-                    lines.extend(was.map(|(_, was)| format!("    {what} before: {was}")));
-                }
+                lines.extend(now.format_fields(before.as_ref()));
                 lines
             }
         }
@@ -119,19 +120,14 @@ impl GroupChangeReview {
     pub(super) fn to_json(&self) -> Value {
         let id = self.entry.id.to_string();
         let version = self.entry.version;
-        let words = |words: &GroupDescription| {
-            json!({
-                "name": words.name, "members": words.members, "history_from": words.history_from,
-                "post_quantum_keys": words.custody,
-            })
-        };
         match &self.content {
             GroupChangeContent::Closed => json!({ "id": id, "version": version, "readable": false }),
             GroupChangeContent::Dissolved(before) => {
-                json!({ "id": id, "dissolved": true, "before": before.as_ref().map(words) })
+                json!({ "id": id, "dissolved": true, "before": before.as_ref().map(GroupDescription::to_json) })
             }
             GroupChangeContent::Open { now, before } => json!({
-                "id": id, "version": version, "readable": true, "now": words(now), "before": before.as_ref().map(words),
+                "id": id, "version": version, "readable": true, "now": now.to_json(),
+                "before": before.as_ref().map(GroupDescription::to_json),
             }),
         }
     }
@@ -152,5 +148,34 @@ impl GroupDescription {
                 Some(CustodyRequirement::OnToken) => "on tokens only",
             },
         }
+    }
+
+    /// One line for each field, followed by its previous value if that differs.
+    fn format_fields(&self, before: Option<&Self>) -> Vec<String> {
+        let old_fields = before.unwrap_or(self).labelled_fields();
+        let mut lines = Vec::new();
+        for ((label, value), (_, old_value)) in self.labelled_fields().into_iter().zip(old_fields) {
+            lines.push(format!("    {label}: {value}"));
+            if old_value != value {
+                lines.push(format!("    {label} before: {old_value}"));
+            }
+        }
+        lines
+    }
+
+    fn labelled_fields(&self) -> [(&'static str, String); 4] {
+        [
+            ("name", self.name.clone()),
+            ("members", self.members.join(", ")),
+            ("history from", self.history_from.clone()),
+            ("post-quantum keys", self.custody.to_owned()),
+        ]
+    }
+
+    fn to_json(&self) -> Value {
+        json!({
+            "name": self.name, "members": self.members, "history_from": self.history_from,
+            "post_quantum_keys": self.custody,
+        })
     }
 }

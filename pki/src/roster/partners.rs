@@ -49,30 +49,39 @@ impl PartnerChanges {
 }
 
 /// Applies the options to one partner. A new partner needs all required options; an existing one keeps omitted values.
-fn changed(name: &str, before: Option<&Partner>, body: &RosterBody, changes: &PartnerChanges) -> Result<Partner> {
-    let consortium = term(name, &changes.partner, membership::parse_id)?;
-    let end = term(name, &changes.partner_hub, |text| hub_and_link(body, text))?;
-    let agreement = term(name, &changes.agreement, |path| files::digest(Path::new(path)))?;
-    let ceiling = term(name, &changes.ceiling, parse_ceiling)?;
-    let until = term(name, &changes.until, parse_last_day)?;
-    let sender = term(name, &changes.partner_sender, parse_sender)?;
-    let needs = |option| PkiError::PartnerTerm { name: name.to_owned(), option };
-    let is_moved = consortium.is_some() || end.is_some();
-    let consortium = consortium.or(before.map(|old| old.consortium)).ok_or_else(|| needs("--partner"))?;
-    let (hub, link) = end.or(before.map(|old| (old.hub, old.link))).ok_or_else(|| needs("--partner-hub"))?;
-    // Keep an existing link's type as bridge, even if the officers forgot to give its new hub the role `bridge`.
-    let link =
-        if before.is_some_and(|old| old.link == PartnerLinkKind::Bridge) { PartnerLinkKind::Bridge } else { link };
-    let partner = Partner {
-        name: name.to_owned(),
-        consortium,
-        hub,
-        link,
-        agreement: agreement.or(before.map(|old| old.agreement)).ok_or_else(|| needs("--agreement"))?,
-        ceiling: ceiling.or(before.map(|old| old.ceiling)).ok_or_else(|| needs("--ceiling"))?,
-        until: until.or(before.map(|old| old.until)).ok_or_else(|| needs("--until"))?,
-        sender: sender.unwrap_or(before.and_then(|old| old.sender)),
-    };
+fn changed(name: &str, existing: Option<&Partner>, body: &RosterBody, changes: &PartnerChanges) -> Result<Partner> {
+    let mut consortium = term(name, &changes.partner, membership::parse_id)?;
+    let mut our_end = term(name, &changes.partner_hub, |text| hub_and_link(body, text))?;
+    let mut agreement = term(name, &changes.agreement, |path| files::digest(Path::new(path)))?;
+    let mut ceiling = term(name, &changes.ceiling, parse_ceiling)?;
+    let mut until = term(name, &changes.until, parse_last_day)?;
+    let mut sender = term(name, &changes.partner_sender, parse_sender)?;
+    let is_moved = consortium.is_some() || our_end.is_some();
+
+    if let Some(existing) = existing {
+        consortium.get_or_insert(existing.consortium);
+        agreement.get_or_insert(existing.agreement);
+        ceiling.get_or_insert(existing.ceiling);
+        until.get_or_insert(existing.until);
+        sender.get_or_insert(existing.sender);
+
+        // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
+        let (_, link) = our_end.get_or_insert((existing.hub, existing.link));
+        if existing.link == PartnerLinkKind::Bridge {
+            *link = PartnerLinkKind::Bridge;
+        }
+    }
+
+    let missing = |option| Err(PkiError::PartnerTerm { name: name.to_owned(), option });
+    let Some(consortium) = consortium else { return missing("--partner") };
+    let Some((hub, link)) = our_end else { return missing("--partner-hub") };
+    let Some(agreement) = agreement else { return missing("--agreement") };
+    let Some(ceiling) = ceiling else { return missing("--ceiling") };
+    let Some(until) = until else { return missing("--until") };
+    // Omitting the sender means the same as `any`.
+    let sender = sender.flatten();
+    let partner = Partner { name: name.to_owned(), consortium, hub, link, agreement, ceiling, until, sender };
+
     // Check the hub only if hub or consortium changes, so that officers can still end the agreement of a suspended hub.
     if is_moved {
         partner.check(body)?;
@@ -124,6 +133,7 @@ pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String>
         Ok(partners) => partners,
         Err(error) => return vec![format!("  warning: there are no partners: {error}")],
     };
+
     let mut lines = Vec::new();
     for partner in partners.all() {
         let Partner { name, consortium, hub, link, ceiling, .. } = partner;

@@ -14,23 +14,27 @@ pub(super) fn change(body: &mut RosterBody, arguments: &NextArguments) -> Result
         let (hub, names) = split(body, text, "role list (HUB=ROLE,ROLE)")?;
         hub.roles = names.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
     }
+
     for text in &arguments.vetted {
-        let what = "vetting (HUB=YYYY-MM-DD)";
-        let (hub, date) = split(body, text, what)?;
-        hub.vet_again = Some(crate::clock::parse_date(date).map_err(|_| PkiError::bad_value(what, text))?);
+        let expected = "vetting (HUB=YYYY-MM-DD)";
+        let (hub, date) = split(body, text, expected)?;
+        hub.vet_again = Some(crate::clock::parse_date(date).map_err(|_| PkiError::bad_value(expected, text))?);
     }
+
     for text in &arguments.endpoints {
-        let what = "list of endpoints (HUB=HOST:PORT[@NETWORK],...)";
-        let (hub, list) = split(body, text, what)?;
+        let expected = "list of endpoints (HUB=HOST:PORT[@NETWORK],...)";
+        let (hub, list) = split(body, text, expected)?;
         let endpoints = list.split(',').filter(|endpoint| !endpoint.is_empty()).map(str::parse::<Endpoint>);
-        hub.endpoints = endpoints.collect::<Result<_, _>>().map_err(|_| PkiError::bad_value(what, text))?;
+        hub.endpoints = endpoints.collect::<Result<_, _>>().map_err(|_| PkiError::bad_value(expected, text))?;
     }
+
     for text in &arguments.jurisdiction {
-        let what = "jurisdiction (HUB=COUNTRY)";
-        let (hub, country) = split(body, text, what)?;
+        let expected = "jurisdiction (HUB=COUNTRY)";
+        let (hub, country) = split(body, text, expected)?;
         hub.jurisdiction =
-            Country::parse(&country.to_ascii_uppercase()).map_err(|_| PkiError::bad_value(what, text))?;
+            Country::parse(&country.to_ascii_uppercase()).map_err(|_| PkiError::bad_value(expected, text))?;
     }
+
     Ok(())
 }
 

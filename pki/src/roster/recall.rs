@@ -34,14 +34,13 @@ pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, 
     let current = Partners::of_roster(&before).unwrap_or_default();
     for earlier in chain.iter().filter_map(|roster| Partners::of_roster(roster).ok()) {
         for Partner { consortium, hub, .. } in earlier.all() {
-            let Some((was, is)) = current.of_consortium(consortium).zip(new.of_consortium(consortium)) else {
-                continue;
-            };
-            if was.hub != *hub
-                && can_process_withdrawals(*hub, was, before.body())
-                && !can_process_withdrawals(*hub, is, body)
+            let Some(old_partner) = current.of_consortium(consortium) else { continue };
+            let Some(new_partner) = new.of_consortium(consortium) else { continue };
+            if old_partner.hub != *hub
+                && can_process_withdrawals(*hub, old_partner, before.body())
+                && !can_process_withdrawals(*hub, new_partner, body)
             {
-                lines.insert(ends_at(*hub, &is.name, body));
+                lines.insert(ends_at(*hub, &new_partner.name, body));
             }
         }
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::associate::Associate;
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
 
@@ -53,33 +54,49 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, to_json(&chain, &SuspendedHubs::default(), clock::now())))
 }
 
+/// The newest roster as JSON, for `roster show` and `status`.
 pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Value {
     let roster: &VerifiedRoster = &chain.current();
-    let hub = |hub: &cresset_protocol::membership::roster::HubEntry| {
-        json!({
-            "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
-            "status": suspended.status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
-            "pq": crate::request::custody(hub.pq), "roles": hub.roles,
-            "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
-            "suspended_until": suspended.of(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
-        })
-    };
-    let associate = |associate: &Associate| {
-        json!({
-            "name": associate.name, "role": associate.role.word(), "jurisdiction": associate.jurisdiction.to_string(),
-            "may_read": associate.role.rights(), "vet_again": associate.vet_again.0,
-        })
-    };
+    let body = roster.body();
+
+    let officers: Vec<_> = body.officers.iter().map(|officer| &officer.role).collect();
+    let hubs: Vec<_> = roster.hubs().iter().map(|hub| hub_to_json(hub, roster, suspended)).collect();
+    let associates: Vec<_> = body.associates.iter().map(associate_to_json).collect();
+    let warnings: Vec<_> = roster.warnings(now).iter().map(ToString::to_string).collect();
+
     json!({
-        "consortium": roster.consortium().to_string(), "name": roster.body().name, "version": roster.version().0,
-        "digest": roster.digest().to_string(), "issued": roster.body().issued.0, "expires": roster.body().expires.0,
-        "validity": words::validity_word(roster.validity(now)), "quorum": roster.body().quorum,
-        "wire_version": roster.body().versions.min,
-        "officers": roster.body().officers.iter().map(|officer| &officer.role).collect::<Vec<_>>(),
-        "hubs": roster.hubs().iter().map(hub).collect::<Vec<_>>(), "groups": roster.body().groups.len(),
-        "associates": roster.body().associates.iter().map(associate).collect::<Vec<_>>(),
+        "consortium": roster.consortium().to_string(),
+        "name": body.name,
+        "version": roster.version().0,
+        "digest": roster.digest().to_string(),
+        "issued": body.issued.0,
+        "expires": body.expires.0,
+        "validity": words::validity_word(roster.validity(now)),
+        "quorum": body.quorum,
+        "wire_version": body.versions.min,
+        "officers": officers,
+        "hubs": hubs,
+        "groups": body.groups.len(),
+        "associates": associates,
         "renewal": roster.extensions().renewal.as_ref().map(ToString::to_string),
         "partners": partners::to_json(roster),
-        "warnings": roster.warnings(now).iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "warnings": warnings,
+    })
+}
+
+fn hub_to_json(hub: &HubEntry, roster: &VerifiedRoster, suspended: &SuspendedHubs) -> Value {
+    json!({
+        "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
+        "status": suspended.status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
+        "pq": crate::request::custody(hub.pq), "roles": hub.roles,
+        "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
+        "suspended_until": suspended.of(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
+    })
+}
+
+fn associate_to_json(associate: &Associate) -> Value {
+    json!({
+        "name": associate.name, "role": associate.role.word(), "jurisdiction": associate.jurisdiction.to_string(),
+        "may_read": associate.role.rights(), "vet_again": associate.vet_again.0,
     })
 }

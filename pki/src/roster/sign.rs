@@ -37,20 +37,28 @@ pub(crate) fn present(
     let body = chain.check_unsigned(bytes, clock::now())?;
     crate::root::review::check_proposal(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
-    officer::check_is_among_officers(holder, if is_rescue { &body.officers } else { &prev.body().officers })?;
+
+    // A rescue replaces a lost quorum, so the proposed officers sign it themselves.
+    let signers = if is_rescue { &body.officers } else { &prev.body().officers };
+    officer::check_is_among_officers(holder, signers)?;
+
     let changes = changes::proposed(chain, &body, bytes);
     let groups = opened_groups(holder, &prev, &body)?;
     show(&body, digest, &changes);
-    groups.iter().flat_map(GroupChangeReview::lines).for_each(|line| eprintln!("  {line}"));
+    for line in groups.iter().flat_map(GroupChangeReview::lines) {
+        eprintln!("  {line}");
+    }
     if let Some((hub, from)) = passed_changeover(prev.body(), &body, clock::now()) {
         eprintln!(
             "  warning: the log keys of hub {hub} change at {}, which has passed; its checkpoints are invalid until it receives this version",
             clock::words(from)
         );
     }
+
     Ok(ReviewedProposal { body, digest, changes, groups })
 }
 
+/// Shows an officer what a proposal changes, and after confirmation signs it and writes the signature to a file.
 pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
@@ -58,16 +66,21 @@ pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport> {
     let ReviewedProposal { body, digest, changes, groups } = present(&chain, &holder, &bytes, arguments.rescue)?;
     consent::ask("Sign this version?", arguments.yes)?;
 
-    let signature = officer::sign_roster(&holder, &chain.effective().consortium(), body.version, digest);
-    let signature = signature.map_err(|error| match error {
-        PkiError::SecondDigest { version, signed } if arguments.rescue => {
-            PkiError::SignedBeforeRescue { version, signed }
+    let signature = match officer::sign_roster(&holder, &chain.effective().consortium(), body.version, digest) {
+        Ok(signature) => signature,
+        // The usual advice, to make the next version instead, does not work for a rescue.
+        Err(PkiError::SecondDigest { version, signed }) if arguments.rescue => {
+            return Err(PkiError::SignedBeforeRescue { version, signed });
         }
-        error => error,
-    })?;
-    let beside = || arguments.body.with_extension(format!("{}.signature", signature.role));
-    let out = arguments.out.clone().unwrap_or_else(beside);
+        Err(error) => return Err(error),
+    };
+
+    let out = match &arguments.out {
+        Some(path) => path.clone(),
+        None => arguments.body.with_extension(format!("{}.signature", signature.role)),
+    };
     files::write(&out, &codec::encode(&signature))?;
+
     let line = format!("`{}` signed version {} ({digest}).", signature.role, body.version);
     let json = json!({
         "role": signature.role, "version": body.version.0, "digest": digest.to_string(), "issued": body.issued.0,

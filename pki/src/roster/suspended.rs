@@ -29,6 +29,7 @@ impl SuspendedHubs {
             let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
             Ok(SignedSuspension::from_bytes(&bytes)?.verify(chain, now, &Verifier)?)
         };
+
         let mut verified = named.iter().map(read).collect::<Result<Vec<_>, _>>()?;
         for folder in folders {
             match files::list(folder, STATEMENT_BYTES_MAX) {
@@ -36,6 +37,7 @@ impl SuspendedHubs {
                 Err(error) => eprintln!("warning: cannot look for suspensions in {}: {error}", files::shown(folder)),
             }
         }
+
         let mut all = Suspensions::new();
         // Like a hub, ignore an officer's second suspension within 30 days.
         verified.into_iter().for_each(|suspension| drop(all.accept(suspension)));
@@ -46,7 +48,10 @@ impl SuspendedHubs {
 
     /// An officer's suspension of a hub that would otherwise be active.
     pub(super) fn of(&self, hub: &HubEntry) -> Option<&SuspensionBody> {
-        self.by_officer.get(&hub.id).filter(|_| hub.status == HubStatus::Active)
+        if hub.status != HubStatus::Active {
+            return None;
+        }
+        self.by_officer.get(&hub.id)
     }
 
     /// The status that the hub has now.

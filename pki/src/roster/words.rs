@@ -3,6 +3,7 @@
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::associate::Associate;
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::snapshot::RosterValidity;
 
 use super::suspended::SuspendedHubs;
@@ -10,6 +11,7 @@ use super::{extensions, partners};
 use crate::clock;
 use crate::request::custody;
 
+/// Describes the newest roster for a terminal: a summary, then members and partners, then warnings.
 pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Vec<String> {
     let roster = chain.current();
     let body = roster.body();
@@ -24,21 +26,9 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
         format!("  wire version   {}", body.versions.min),
         format!("  hubs           {}, sharing groups {}", body.hubs.len(), body.groups.len()),
     ];
+
     for hub in &body.hubs {
-        let endpoints: String = hub.endpoints.iter().map(|endpoint| format!(" {endpoint}")).collect();
-        lines.push(format!(
-            "    {} {:<9} {:<28} {}{endpoints} pq: {}",
-            hub.country,
-            suspended.status(hub).word(),
-            hub.domain,
-            hub.id,
-            custody(hub.pq)
-        ));
-        lines.extend(suspended.of(hub).map(|body| {
-            format!("       suspended by {} until {}: {}", body.role, clock::words(body.until), body.reason)
-        }));
-        let vetting = hub.vet_again.filter(|_| hub.status.in_standing());
-        lines.extend(vetting.map(|due| format!("       vetting expires {}", clock::date(due))));
+        lines.extend(describe_hub(hub, suspended));
     }
     for Associate { name, role, jurisdiction, .. } in &body.associates {
         let rights = role.rights();
@@ -46,10 +36,34 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
     }
     lines.extend(extensions::describe(&roster));
     lines.extend(partners::describe(&roster, now));
+
     if chain.is_disputed() {
         lines.push("  warning: a conflicting roster has the same version; neither is in force".to_owned());
     }
     lines.extend(roster.warnings(now).iter().map(|warning| format!("  warning: {warning}")));
+    lines
+}
+
+fn describe_hub(hub: &HubEntry, suspended: &SuspendedHubs) -> Vec<String> {
+    let endpoints: String = hub.endpoints.iter().map(|endpoint| format!(" {endpoint}")).collect();
+    let mut lines = vec![format!(
+        "    {} {:<9} {:<28} {}{endpoints} pq: {}",
+        hub.country,
+        suspended.status(hub).word(),
+        hub.domain,
+        hub.id,
+        custody(hub.pq)
+    )];
+
+    if let Some(suspension) = suspended.of(hub) {
+        let until = clock::words(suspension.until);
+        lines.push(format!("       suspended by {} until {until}: {}", suspension.role, suspension.reason));
+    }
+    if hub.status.in_standing()
+        && let Some(due) = hub.vet_again
+    {
+        lines.push(format!("       vetting expires {}", clock::date(due)));
+    }
     lines
 }
 

@@ -32,20 +32,23 @@ pub(crate) struct TokenDoctorArguments {
     no_login: bool,
 }
 
+/// Checks a token, first without and then with a login, and reports whether it is suitable and how to configure it.
 pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
     let token = arguments.label.clone().map(TokenSelector::Label).or(arguments.slot.map(TokenSelector::Slot));
     let profile = arguments.profile.clone();
-    let examination = TokenDiagnostics::begin(&arguments.module, token, profile)?;
-    let mut checks = examination.look()?;
+    let diagnostics = TokenDiagnostics::begin(&arguments.module, token, profile)?;
+    let mut checks = diagnostics.look()?;
+
     // Do not ask for a PIN if the token would reject it or a failed login could lock it.
     let may_log_in = checks.iter().any(|check| check.check == "pin" && check.verdict != TokenCheckStatus::Fail);
     if may_log_in && !arguments.no_login {
-        let pin = read_pin(arguments.pin_file.as_deref(), &format!("the token with {}", examination.token()))?;
-        checks.extend(examination.try_out(pin));
+        let pin = read_pin(arguments.pin_file.as_deref(), &format!("the token with {}", diagnostics.token()))?;
+        checks.extend(diagnostics.try_out(pin));
     }
-    let is_tried = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
-    let verdict = TokenSuitability::of(&checks, is_tried);
-    let settings = settings(&arguments.module, examination.token(), arguments.profile.as_deref(), &checks);
+
+    let has_logged_in = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
+    let verdict = TokenSuitability::of(&checks, has_logged_in);
+    let settings = settings(&arguments.module, diagnostics.token(), arguments.profile.as_deref(), &checks);
 
     let mut lines: Vec<String> = checks.iter().flat_map(words).collect();
     lines.extend([String::new(), verdict.words().to_owned()]);
@@ -53,6 +56,7 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
         lines.extend(["For `[keys]` of a hub or `[keystore]` of an officer:".to_owned(), String::new()]);
         lines.extend(settings.lines().map(|line| format!("    {line}")));
     }
+
     let json = json!({ "checks": checks, "suitability": verdict.name(), "settings": settings });
     let report = CommandReport::new(lines, json);
     Ok(if verdict == TokenSuitability::Unfit { report.of_unfit_token() } else { report })
@@ -71,10 +75,10 @@ cresset_protocol::states! {
 }
 
 impl TokenSuitability {
-    fn of(checks: &[TokenCheck], is_tried: bool) -> Self {
+    fn of(checks: &[TokenCheck], has_logged_in: bool) -> Self {
         if checks.iter().any(|check| check.verdict == TokenCheckStatus::Fail) {
             Self::Unfit
-        } else if !is_tried {
+        } else if !has_logged_in {
             Self::Untried
         } else if needs_software_keys(checks) {
             Self::WithSoftwareKeys

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
 
@@ -19,9 +20,11 @@ use crate::{clock, consent, crl, files, issue, issuing_renewal};
 /// Checks that a new consortium has certified this holder's key. The officers compare only their own keys.
 pub(super) fn confirm_founding(holder: &Keyholder, state: &ConsortiumState) -> Result<Option<String>> {
     let roster = state.roster();
-    let Some(certificate) = state.certificates.issuing.as_ref().filter(|_| roster.version().0 == 0) else {
+    if roster.version().0 != 0 {
         return Ok(None);
-    };
+    }
+    let Some(certificate) = &state.certificates.issuing else { return Ok(None) };
+
     if *AuthorityKey::open(holder.store()?, ISSUING_KEY)?.public() != public_key(certificate)? {
         return Err(PkiError::WrongAuthority("issuing CA"));
     }
@@ -41,6 +44,7 @@ pub(super) fn issue_due(
         state.save(workdir)?;
         outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
     }
+
     let roster = state.roster();
     let due: Vec<_> = roster.active_hubs().filter_map(|hub| Some((hub, state.due_key(hub)?))).collect();
     if due.is_empty() {
@@ -50,9 +54,12 @@ pub(super) fn issue_due(
         outcome.warnings.push("no certificate was issued: the root must renew the issuing CA first".to_owned());
         return Ok(());
     }
+
     let authority = IssuingAuthority::with_holder(holder, &workdir.exchange)?;
     for (hub, key) in due {
         let domain = &hub.domain;
+
+        // One hub's revoked key must not hold up the certificates of the others.
         match crl::check_not_revoked(&authority, &hub.id, &key) {
             Err(PkiError::Revoked(_)) => {
                 outcome.warnings.push(format!("no certificate for {domain}: its key is revoked, so it needs new keys"));
@@ -60,21 +67,26 @@ pub(super) fn issue_due(
             }
             checked => checked?,
         }
+
         let certificates = authority.certify(&state.chain, &hub.id, &key)?;
         let [leaf, ..] = &certificates;
         state.certificates.add_hub(parse(leaf)?, &roster);
-        // Hubs before release 0.4 read no packets, so a request in the exchange folder gets its welcome file beside it.
-        if let Some(admitted) = state.pending.admitted.iter().find(|admitted| admitted.body.hub == hub.id)
-            && let (Some(path), Some(first)) = (&admitted.path, admitted.body.encryption_keys.first())
-        {
-            let rosters = state.chain.to_file();
-            let welcome = issue::encrypt_welcome(roster.consortium(), hub.id, &first.key, certificates, rosters)?;
-            files::write(&welcome_path(path), &welcome.to_bytes())?;
-        }
+        write_welcome_file(state, hub, certificates)?;
         outcome.done.push(format!("Issued a certificate for {domain}."));
         outcome.add_reader(domain, "cresset enrol finish PACKET");
     }
     Ok(())
+}
+
+/// Writes a welcome file beside the hub's request, if that is in the exchange folder. Hubs before release 0.4 read no packets.
+fn write_welcome_file(state: &ConsortiumState, hub: &HubEntry, certificates: [Vec<u8>; 3]) -> Result<()> {
+    let Some(request) = state.pending.admitted.iter().find(|request| request.body.hub == hub.id) else { return Ok(()) };
+    let Some(path) = &request.path else { return Ok(()) };
+    let Some(first_key) = request.body.encryption_keys.first() else { return Ok(()) };
+
+    let rosters = state.chain.to_file();
+    let welcome = issue::encrypt_welcome(state.roster().consortium(), hub.id, &first_key.key, certificates, rosters)?;
+    files::write(&welcome_path(path), &welcome.to_bytes())
 }
 
 /// Certifies the issuing CA's current key again, if it has asked and the root's holder agrees.

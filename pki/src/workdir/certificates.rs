@@ -42,33 +42,32 @@ pub(super) struct KnownCertificates {
 }
 
 impl KnownCertificates {
+    /// Picks from the untrusted input the root that the roster names, its newest issuing CA, and the hub
+    /// certificates of that CA.
     pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         let roster: &VerifiedRoster = &chain.effective();
-        let parts: BTreeSet<_> = inbox.parts(PartKind::CERTIFICATE).map(|(_, bytes)| bytes).collect();
-        // The file in use comes last, so that only a later certificate replaces it.
-        let in_use = files::read(&workdir.exchange.join(ISSUING_FILE), PEM_BYTES_MAX).unwrap_or_default();
-        let pems = parts.into_iter().chain([in_use.as_slice()]);
-        let pems = pems.filter(|pem| pem.len() <= PEM_BYTES_MAX && FileKind::Certificate.fits(pem));
-        let carried = chain.ca_certificates().into_iter().flat_map(|carried| [&carried.root, &carried.issuing]);
-        let carried = carried.filter_map(|der| parse(der).ok());
-        let offered: Vec<_> = carried.chain(pems.filter_map(|pem| parse_pem(pem).ok())).collect();
+        let offered = collect_offered(workdir, inbox, chain);
 
-        let is_root = |der: Vec<u8>| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate;
-        let root = offered.iter().find(|one| one.to_der().is_ok_and(is_root));
-        let is_issuer = |one: &&Certificate| {
-            let tbs = one.tbs_certificate();
-            tbs.subject() != tbs.issuer() && root.is_some_and(|root| was_issued(one, root))
-        };
-        let issuing = offered.iter().filter(is_issuer).max_by_key(|one| not_after(one));
+        let root = offered.iter().find(|certificate| is_roster_root(certificate, roster));
+        let issuing = root.and_then(|root| find_newest_issuing(&offered, root));
         let mut known = Self { root: root.cloned(), issuing: issuing.cloned(), ..Self::default() };
-        for certificate in offered.iter().filter(|one| issuing.is_some_and(|issuing| was_issued(one, issuing))) {
-            known.add_hub(certificate.clone(), roster);
+
+        if let Some(issuing) = issuing {
+            for certificate in offered.iter().filter(|certificate| was_issued(certificate, issuing)) {
+                known.add_hub(certificate.clone(), roster);
+            }
         }
         // Only the issuing CA's directory has a register.
         for hub in roster.active_hubs() {
-            issuing::registered(Path::new("."), &hub.id)?.into_iter().for_each(|one| known.add_hub(one, roster));
+            for certificate in issuing::registered(Path::new("."), &hub.id)? {
+                known.add_hub(certificate, roster);
+            }
         }
-        if let Some(issuing) = issuing.filter(|_| known.is_issuing_due()) {
+
+        // Anybody can write a request, so only one for the issuing CA's current key counts.
+        if let Some(issuing) = issuing
+            && known.is_issuing_due()
+        {
             let key = public_key(issuing)?;
             let requests = inbox.parts(PartKind::ISSUING_REQUEST).map(|(_, der)| der);
             known.issuing_request = requests.filter(|der| check_request(der, &key).is_ok()).min().map(<[u8]>::to_vec);
@@ -106,6 +105,38 @@ impl KnownCertificates {
     pub(super) fn all(&self) -> impl Iterator<Item = &Certificate> {
         self.root.iter().chain(&self.issuing).chain(self.hubs.values())
     }
+}
+
+/// Every certificate that the roster chain, the inbox and `issuing.pem` hold, unverified.
+fn collect_offered(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Vec<Certificate> {
+    let mut offered = Vec::new();
+    if let Some(carried) = chain.ca_certificates() {
+        offered.extend(parse(&carried.root).ok());
+        offered.extend(parse(&carried.issuing).ok());
+    }
+
+    let parts: BTreeSet<_> = inbox.parts(PartKind::CERTIFICATE).map(|(_, bytes)| bytes).collect();
+    // The file in use comes last, so that only a later certificate replaces it.
+    let in_use = files::read(&workdir.exchange.join(ISSUING_FILE), PEM_BYTES_MAX).unwrap_or_default();
+    for bytes in parts.into_iter().chain([in_use.as_slice()]) {
+        if bytes.len() <= PEM_BYTES_MAX && FileKind::Certificate.fits(bytes) {
+            offered.extend(parse_pem(bytes).ok());
+        }
+    }
+    offered
+}
+
+fn is_roster_root(certificate: &Certificate, roster: &VerifiedRoster) -> bool {
+    certificate.to_der().is_ok_and(|der| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate)
+}
+
+/// Of the certificates that `root` has issued to others, the one that expires last.
+fn find_newest_issuing<'a>(offered: &'a [Certificate], root: &Certificate) -> Option<&'a Certificate> {
+    let issued_by_root = offered.iter().filter(|certificate| {
+        let tbs = certificate.tbs_certificate();
+        tbs.subject() != tbs.issuer() && was_issued(certificate, root)
+    });
+    issued_by_root.max_by_key(|certificate| not_after(certificate))
 }
 
 /// Whether `end` has passed, or is less than `days` away.

@@ -22,34 +22,43 @@ pub(super) fn line(deadline: &Deadline, now: UnixSeconds) -> String {
     format!("  {}  {when:<12}  {}", clock::date(UnixSeconds(deadline.at)), deadline.what())
 }
 
-/// Returns all deadlines, earliest first.
+/// Returns when the roster, the members' keys and vetting, the certificates and the revocation list expire,
+/// earliest first.
 pub(super) fn all(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
     let roster = state.roster();
-    let mut all = vec![Deadline::of_roster(roster.body())];
+    let mut deadlines = vec![Deadline::of_roster(roster.body())];
+
     // Only the issuing CA's register is sure to have the newest certificate.
-    let known = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
+    let caveat = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
     for hub in roster.active_hubs() {
-        all.extend(Deadline::of_hub(hub));
-        if let Some(at) = state.certificates.of_hub(hub).map(not_after) {
-            all.push(Deadline::new(DeadlineKind::Certificate, &format!("{}{known}", hub.domain), at));
+        deadlines.extend(Deadline::of_hub(hub));
+        if let Some(expires) = state.certificates.of_hub(hub).map(not_after) {
+            deadlines.push(Deadline::new(DeadlineKind::Certificate, &format!("{}{caveat}", hub.domain), expires));
         }
     }
     for associate in &roster.body().associates {
-        all.push(Deadline::new(DeadlineKind::Vetting, &associate.name, associate.vet_again));
+        deadlines.push(Deadline::new(DeadlineKind::Vetting, &associate.name, associate.vet_again));
     }
+
     if let Some(root) = &state.certificates.root {
-        all.push(Deadline::new(DeadlineKind::Root, "", not_after(root)));
+        deadlines.push(Deadline::new(DeadlineKind::Root, "", not_after(root)));
     }
     if let Some(issuing) = &state.certificates.issuing {
-        all.push(Deadline::new(DeadlineKind::IssuingCa, "", not_after(issuing)));
-        let pem = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX).ok();
-        let list = pem.and_then(|pem| parse_crl(&pem, issuing).ok());
-        if let Some(until) = list.and_then(|list| list.tbs_cert_list.next_update) {
-            all.push(Deadline::new(DeadlineKind::RevocationList, "", UnixSeconds(until.to_unix_duration().as_secs())));
+        deadlines.push(Deadline::new(DeadlineKind::IssuingCa, "", not_after(issuing)));
+        if let Ok(pem) = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX)
+            && let Ok(list) = parse_crl(&pem, issuing)
+            && let Some(until) = list.tbs_cert_list.next_update
+        {
+            deadlines.push(Deadline::new(
+                DeadlineKind::RevocationList,
+                "",
+                UnixSeconds(until.to_unix_duration().as_secs()),
+            ));
         }
     }
-    all.sort_by_key(|deadline| deadline.at);
-    all
+
+    deadlines.sort_by_key(|deadline| deadline.at);
+    deadlines
 }
 
 /// Names the certificates whose dates this key holder does not know.
@@ -65,6 +74,7 @@ pub(super) fn unknown(state: &ConsortiumState) -> Vec<String> {
 pub(super) fn warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String> {
     let now = clock::now();
     let mut warnings: Vec<_> = all(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
+
     // A hub's first certificate is no older than its admission.
     let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * DAY);
     let earlier = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last();
@@ -72,6 +82,7 @@ pub(super) fn warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String
     let established = roster.active_hubs().filter(|hub| earlier.is_some_and(|old| old.hub(&hub.id).is_some()));
     let unknown = established.filter(|hub| state.certificates.of_hub(hub).is_none());
     let domains: Vec<_> = unknown.map(|hub| hub.domain.as_str()).collect();
+
     if !domains.is_empty() && !workdir.is_authority() {
         let domains = domains.join(", ");
         warnings.push(format!(

@@ -55,8 +55,10 @@ impl Inbox {
                 Err(error) => inbox.warnings.push(ignored(&path, &error)),
             }
         }
+
         // The first copy of a request counts, and commands such as `reject` need it as a single file.
         inbox.sources.sort_by_key(|source| !source.is_single_file);
+
         for path in arguments {
             let source = Source::parse(path, files::read(path, PACKET_BYTES_MAX)?, Origin::Argument);
             inbox.sources.push(source.map_err(|error| unusable(path, error))?);
@@ -96,8 +98,10 @@ impl Source {
     }
 }
 
+/// Decides from its content which part of a packet a single file stands for.
 fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
     let is_toml = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
+
     Ok(match FileKind::of(bytes) {
         Some(FileKind::Roster) => PartKind::ROSTERS,
         Some(FileKind::Certificate) => PartKind::CERTIFICATE,
@@ -109,6 +113,8 @@ fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         Some(FileKind::Welcome) => PartKind::WELCOME,
         Some(FileKind::Text) if is_toml => PartKind::PLAN,
         _ if is_toml => return Err(PkiError::Needs("a plan that is saved as UTF-8 and not empty")),
+
+        // `FileKind` does not know the remaining kinds, so try their parsers.
         _ if OfficerOffer::from_bytes(bytes).is_ok() => PartKind::OFFICER_OFFER,
         _ if parse_offer(bytes).is_some() => PartKind::ROOT_OFFER,
         _ if parse_handover(bytes).is_some() => PartKind::ROOT_HANDOVER,

@@ -15,7 +15,7 @@ use super::open_items::PendingOffer;
 use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
 use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, root_steps, steps};
-use crate::ceremony::{ISSUING, ROOT};
+use crate::ceremony::{FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
@@ -59,6 +59,7 @@ pub(crate) struct InitArguments {
     desk: Option<CertificateRenewal>,
 }
 
+/// Makes the current directory a key holder's working directory, and runs the first steps of that role.
 pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     if !is_role(&arguments.role) {
         return Err(PkiError::bad_value("role (lower-case letters, digits, hyphens)", &arguments.role));
@@ -69,6 +70,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     }
     let config = holder_config(arguments, &workdir)?;
     create_exchange(&workdir.exchange)?;
+
     // A wrong plan or packet is reported before the token is touched.
     let inbox = Inbox::read(&workdir, &arguments.files)?;
     let mut input = MergedInput::verify(&workdir, inbox, arguments.consortium.as_deref())?;
@@ -76,35 +78,16 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     if has_files && input.state.is_none() && input.founding.excludes(&workdir.role) {
         return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
     }
-    match &arguments.desk {
-        Some(renewal) => input.founding.choose_renewal(renewal)?,
-        None if input.founding.can_choose_renewal() && may_ask(arguments) => {
-            let answer = consent::read_answer("Where will hubs renew their certificates? [HOST:PORT, or manual]");
-            let renewal = answer
-                .parse::<CertificateRenewal>()
-                .map_err(|_| PkiError::bad_value("desk (HOST:PORT or `manual`)", &answer))?;
-            input.founding.choose_renewal(&renewal)?;
-        }
-        None => {}
-    }
+    choose_renewal(arguments, &mut input.founding)?;
 
     let mut outcome = StepOutcome::default();
-    let pin = match &config {
-        Some(config) => {
-            let pin = prepare_token(arguments, &mut outcome.done)?;
-            files::write_secret(Path::new(HOLDER_FILE), config.as_bytes())?;
-            pin
-        }
-        None => None,
-    };
-    let holder = Keyholder::open(Path::new(HOLDER_FILE))?.with_pin(pin);
-    if !workdir.is_authority() && holder.role()? != workdir.role {
-        return Err(PkiError::OtherWorkdir(format!("`{}`", holder.role()?)));
-    }
-    files::write_secret(Path::new(SETTINGS_FILE), to_toml(&workdir)?.as_bytes())?;
-    outcome.done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
+    let holder = set_up_holder(arguments, &workdir, config.as_deref(), &mut outcome.done)?;
     let state = steps::accept(&workdir, &holder, input, &mut outcome)?;
-    if let Some(mut state) = state.filter(|_| has_files) {
+
+    // A packet with a roster means that the consortium exists, so a newcomer can only offer keys to it.
+    if let Some(mut state) = state
+        && has_files
+    {
         match workdir.role.as_str() {
             ISSUING => {}
             ROOT => root_steps::offer(&holder, &mut state, &mut outcome)?,
@@ -112,8 +95,48 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
         }
         state.save(&workdir)?;
     }
+
     steps::add_remaining_tasks(&workdir, &mut outcome)?;
     Ok(outcome.report(&workdir.packet_path()))
+}
+
+/// Writes into the founding plan where hubs renew their certificates: from `--desk`, or else by asking.
+fn choose_renewal(arguments: &InitArguments, founding: &mut FoundingParts) -> Result<()> {
+    if let Some(renewal) = &arguments.desk {
+        return founding.choose_renewal(renewal);
+    }
+    if !founding.can_choose_renewal() || !may_ask(arguments) {
+        return Ok(());
+    }
+
+    let answer = consent::read_answer("Where will hubs renew their certificates? [HOST:PORT, or manual]");
+    let Ok(renewal) = answer.parse::<CertificateRenewal>() else {
+        return Err(PkiError::bad_value("desk (HOST:PORT or `manual`)", &answer));
+    };
+    founding.choose_renewal(&renewal)
+}
+
+/// Prepares the token, and writes the directory's settings. `new_config` is the text of `holder.toml`, unless that exists.
+fn set_up_holder(
+    arguments: &InitArguments,
+    workdir: &Workdir,
+    new_config: Option<&str>,
+    done: &mut Vec<String>,
+) -> Result<Keyholder> {
+    let mut pin = None;
+    if let Some(config) = new_config {
+        pin = prepare_token(arguments, done)?;
+        files::write_secret(Path::new(HOLDER_FILE), config.as_bytes())?;
+    }
+
+    let holder = Keyholder::open(Path::new(HOLDER_FILE))?.with_pin(pin);
+    if !workdir.is_authority() && holder.role()? != workdir.role {
+        return Err(PkiError::OtherWorkdir(format!("`{}`", holder.role()?)));
+    }
+
+    files::write_secret(Path::new(SETTINGS_FILE), to_toml(workdir)?.as_bytes())?;
+    done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
+    Ok(holder)
 }
 
 /// A command line that needed no input in earlier releases must not wait for any, even if its script runs at a terminal.
@@ -132,6 +155,7 @@ fn offer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<St
     if current.body().officers.iter().any(|listed| listed.keys == officer.keys) {
         return Ok(());
     }
+
     done.push("Your packet offers these keys for 14 days. Read the digests to the officers by telephone:".to_owned());
     done.extend(roster::officer_words(&officer).iter().map(|key| format!("  {key}")));
     if state.pending.offers.iter().all(|known| known.officer != officer) {
@@ -150,10 +174,12 @@ fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<
         None if exists => return Ok(None),
         None => return Err(PkiError::Needs("--module (or --key-files, for a trial)")),
     };
+
     let mut config = table([("keystore", keystore.into())]);
     if !workdir.is_authority() {
         config.insert("role".to_owned(), workdir.role.as_str().into());
     }
+
     let text = to_toml(&config)?;
     match exists {
         false => Ok(Some(text)),

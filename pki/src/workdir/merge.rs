@@ -30,7 +30,10 @@ impl MergedInput {
         Self::verify(workdir, Inbox::read(workdir, &[])?, None)
     }
 
-    /// `id_argument` is the value of `--consortium`.
+    /// Checks the inbox against the consortium id that the holder has confirmed, or gives with `--consortium` as
+    /// `id_argument`.
+    ///
+    /// A bad file is an error if the user named it, and otherwise only a warning.
     pub(super) fn verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<Self> {
         let consortium = trusted_id(workdir, id_argument)?;
         let mut warnings = std::mem::take(&mut inbox.warnings);
@@ -38,16 +41,16 @@ impl MergedInput {
             Some(id) => newest_chain(workdir, id, &mut inbox, &mut warnings)?,
             None => None,
         };
-        let mut founding = FoundingParts::default();
-        if chain.as_ref().is_none_or(|chain| chain.current().version().0 == 0) {
-            founding = FoundingParts::read(&workdir.exchange)?;
-            // The holder's own packet would only bring back steps that were deleted on purpose.
-            for source in inbox.sources.iter().filter(|source| source.path != workdir.packet_path()) {
-                if let Err(error) = founding.merge(&source.packet, consortium.as_ref()) {
-                    warnings.push(source.refuse(error)?);
-                }
-            }
-        }
+
+        // The founding steps matter only until the first roster has a successor.
+        let is_founding = chain.as_ref().is_none_or(|chain| chain.current().version().0 == 0);
+        let founding = if is_founding {
+            merge_founding_parts(workdir, &inbox, consortium.as_ref(), &mut warnings)?
+        } else {
+            FoundingParts::default()
+        };
+
+        // Tell the user if a named file cannot be verified yet, or brings nothing new.
         let saved = saved_packet(workdir);
         for source in inbox.sources.iter().filter(|source| source.origin == Origin::Argument) {
             if chain.is_none() && source.packet.parts().any(|part| !FOUNDING_KINDS.contains(&part.kind)) {
@@ -56,17 +59,41 @@ impl MergedInput {
             }
             warnings.extend(staleness(source, chain.as_ref(), &saved));
         }
-        let state = chain.map(|chain| ConsortiumState::verify(workdir, &inbox, chain)).transpose()?;
-        warnings.extend(state.iter().flat_map(|state| state.pending.warnings.iter().cloned()));
-        Ok(Self { consortium, founding, state, warnings })
+
+        let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
+        let state = ConsortiumState::verify(workdir, &inbox, chain)?;
+        warnings.extend_from_slice(&state.pending.warnings);
+        Ok(Self { consortium, founding, state: Some(state), warnings })
     }
 
     /// Saves the consortium id, the founding steps and the roster chain.
     pub(super) fn store(&self, workdir: &Workdir) -> Result<()> {
-        self.consortium.as_ref().map(super::save_consortium).transpose()?;
+        if let Some(id) = &self.consortium {
+            super::save_consortium(id)?;
+        }
         self.founding.store(&workdir.exchange)?;
-        self.state.as_ref().map_or(Ok(()), |state| super::remember(&state.chain))
+        if let Some(state) = &self.state {
+            super::remember(&state.chain)?;
+        }
+        Ok(())
     }
+}
+
+/// Combines the plan and founding steps of the exchange folder with those of the inbox.
+fn merge_founding_parts(
+    workdir: &Workdir,
+    inbox: &Inbox,
+    consortium: Option<&ConsortiumId>,
+    warnings: &mut Vec<String>,
+) -> Result<FoundingParts> {
+    let mut founding = FoundingParts::read(&workdir.exchange)?;
+    // The holder's own packet would only bring back steps that were deleted on purpose.
+    for source in inbox.sources.iter().filter(|source| source.path != workdir.packet_path()) {
+        if let Err(error) = founding.merge(&source.packet, consortium) {
+            warnings.push(source.refuse(error)?);
+        }
+    }
+    Ok(founding)
 }
 
 /// The id that the holder has confirmed, now or earlier. A confirmed id is never replaced.
@@ -86,25 +113,36 @@ fn newest_chain(
 ) -> Result<Option<RosterChain>> {
     let is_confirmed = super::consortium()?.is_some();
     let mut chain = workdir.stored_chain(id)?;
+
+    // Each accepted source is kept with the number of rosters that its writer knew, if it shows that.
     let mut accepted = Vec::new();
     let mut other_consortium = None;
     for source in std::mem::take(&mut inbox.sources) {
-        match source.packet.rosters().map(|bytes| extend(&mut chain, bytes, id)).transpose() {
-            Ok(length) => accepted.push((source, length)),
+        let Some(rosters) = source.packet.rosters() else {
+            // Founding steps without a roster were written before the first one.
+            let length = if source.has_any(&FOUNDING_KINDS) { Some(0) } else { None };
+            accepted.push((source, length));
+            continue;
+        };
+        match extend(&mut chain, rosters, id) {
+            Ok(length) => accepted.push((source, Some(length))),
             Err(error @ PkiError::OtherConsortium { .. }) if !is_confirmed && source.origin == Origin::Folder => {
                 other_consortium = Some(error);
             }
             Err(error) => warnings.push(source.refuse(error)?),
         }
     }
-    // Reject a mistyped id before it is saved.
-    if let Some(error) = other_consortium.filter(|_| chain.is_none()) {
+
+    // If every roster belongs to another consortium, the id is probably mistyped. Reject it before it is saved.
+    if let Some(error) = other_consortium
+        && chain.is_none()
+    {
         return Err(error);
     }
-    let newest = chain.as_ref().map_or(0, |chain| chain.iter().count());
+
+    let longest = chain.as_ref().map_or(0, |chain| chain.iter().count());
     for (source, length) in accepted {
-        let length = length.or(source.has_any(&FOUNDING_KINDS).then_some(0));
-        inbox.sources.push(Source { is_outdated: length.is_some_and(|length| length < newest), ..source });
+        inbox.sources.push(Source { is_outdated: length.is_some_and(|length| length < longest), ..source });
     }
     Ok(chain)
 }
@@ -125,7 +163,9 @@ fn extend(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId) -> R
 /// A warning if the source is outdated, or was read before.
 fn staleness(source: &Source, chain: Option<&RosterChain>, saved: &Packet) -> Option<String> {
     let path = files::shown(&source.path);
-    if let Some(chain) = chain.filter(|_| source.is_outdated) {
+    if let Some(chain) = chain
+        && source.is_outdated
+    {
         let version = chain.current().version();
         return Some(format!("{path} is outdated: it lacks roster version {version}, which your packet has"));
     }

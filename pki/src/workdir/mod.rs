@@ -140,7 +140,10 @@ fn remember(chain: &RosterChain) -> Result<()> {
 
 /// The consortium id that the holder has confirmed.
 fn consortium() -> Result<Option<ConsortiumId>> {
-    Path::new(ID_FILE).exists().then(|| membership::parse_id(ID_FILE)).transpose()
+    if !Path::new(ID_FILE).exists() {
+        return Ok(None);
+    }
+    membership::parse_id(ID_FILE).map(Some)
 }
 
 /// Saves a consortium id that the holder received out of band. Never replaces an id.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::roster::RosterBody;
+use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use data_encoding::HEXLOWER;
 
 use super::open_items::{PendingJoinRequest, PendingRosterProposal};
@@ -69,20 +69,24 @@ impl OfficerSteps<'_> {
     fn approve(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
         let Ok(roster) = self.state.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
-        for at in 0..self.state.pending.requests.len() {
-            let Some(open) = self.state.pending.requests.get_mut(at) else { break };
-            if open.rejection().is_some() || open.is_approved(&roster) || open.approved_by().contains(role) {
+
+        // By index, because saving after each approval borrows the whole state.
+        for index in 0..self.state.pending.requests.len() {
+            let Some(pending) = self.state.pending.requests.get_mut(index) else { break };
+            if pending.rejection().is_some() || pending.is_approved(&roster) || pending.approved_by().contains(role) {
                 continue;
             }
-            let review = review::examine(&open.bytes, &roster, evidence)?;
+
+            let review = review::examine(&pending.bytes, &roster, evidence)?;
             review.lines.iter().for_each(|line| eprintln!("{line}"));
-            let name = open.applicant.name();
+
+            let name = pending.applicant.name();
             if !review.is_fit {
                 self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
             } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
                 let approval =
-                    request::sign(self.holder, &self.state.chain, &open.applicant, OfficerDecision::approval())?;
-                open.decisions.push(approval);
+                    request::sign(self.holder, &self.state.chain, &pending.applicant, OfficerDecision::approval())?;
+                pending.decisions.push(approval);
                 self.done.push(format!("Approved {name}."));
                 self.state.save(self.workdir)?;
             }
@@ -95,18 +99,22 @@ impl OfficerSteps<'_> {
         let role = self.holder.role()?;
         let roster = self.state.roster();
         let proposals = &self.state.pending.proposals;
+
+        // An officer signs only one proposal per version, and none is needed once one has its quorum.
         if proposals.iter().any(|open| open.signatures.contains_key(role) || open.has_quorum(&roster)) {
             return Ok(());
         }
-        let is_own = proposals.is_empty();
-        if is_own {
-            let Some(own) = proposal::draft(self.state, self.holder, history_days, self.done)? else { return Ok(()) };
-            self.state.pending.proposals.push(own);
+
+        let is_author = proposals.is_empty();
+        if is_author {
+            let Some(draft) = proposal::draft(self.state, self.holder, history_days, self.done)? else { return Ok(()) };
+            self.state.pending.proposals.push(draft);
         }
+
         // An ignored file may be a rejection, so show the warnings before signing.
         self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let reviewed = self.present_all()?;
-        if is_own {
+        if is_author {
             eprintln!(
                 "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
             );
@@ -117,6 +125,7 @@ impl OfficerSteps<'_> {
                 "warning: there are {count} proposals, and you can sign only one; agree on it with the others first"
             );
         }
+
         for proposal in self.state.pending.proposals.iter_mut().filter(|open| reviewed.contains(&open.digest)) {
             let version = proposal.body.version;
             let digest = proposal.digest;
@@ -135,9 +144,13 @@ impl OfficerSteps<'_> {
     fn present_all(&mut self) -> Result<BTreeSet<RosterDigest>> {
         // After this check, `NotAnOfficer` can only mean that a group is not encrypted to this officer.
         officer::check_is_among_officers(self.holder, &self.state.roster().body().officers)?;
+
         let mut reviewed = BTreeSet::new();
         for proposal in &self.state.pending.proposals {
             match self.present(proposal) {
+                Ok(()) => {
+                    reviewed.insert(proposal.digest);
+                }
                 Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
                     let signers = tally("signed", &proposal.signed_by(), &self.state.roster());
                     let line = format!(
@@ -148,10 +161,7 @@ impl OfficerSteps<'_> {
                     eprintln!("{line}");
                     self.done.push(line);
                 }
-                shown => {
-                    shown?;
-                    reviewed.insert(proposal.digest);
-                }
+                Err(error) => return Err(error),
             }
         }
         Ok(reviewed)
@@ -162,6 +172,8 @@ impl OfficerSteps<'_> {
         let roster = self.state.roster();
         let pending = &self.state.pending;
         roster::present(&self.state.chain, self.holder, &proposal.bytes, false)?;
+
+        // The author could have added any member or key, so each must match a request.
         for name in unapproved(&proposal.body, &roster, &pending.requests) {
             eprintln!("  warning: {name} is added, but you have no request with a quorum of approvals for it");
         }
@@ -170,30 +182,41 @@ impl OfficerSteps<'_> {
             let domain = &current.domain;
             if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.explains(current, proposed)) {
                 eprintln!("  note: {domain} must have read you this digest: {}", HEXLOWER.encode(&renewal.digest));
-            } else if proposed.authentication_key != current.authentication_key
-                || proposed.encryption_keys != current.encryption_keys
-                || proposed.tls_keys.iter().any(|key| !current.tls_keys.contains(key))
-                || proposed.logs.iter().zip(&current.logs).any(|(new, old)| new.keys.len() > old.keys.len())
-            {
+            } else if has_new_keys(current, proposed) {
                 eprintln!("  warning: {domain} gets new keys, but you have no request for exactly these");
             }
         }
+
         if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {
             eprintln!("  note: each new officer must have read you the digests of their keys");
         }
         if proposal.body.root_certificate != roster.body().root_certificate {
             eprintln!("  note: the holder of the new root must have read you its key");
         }
-        if let Some(digest) = proposal.body.policy.filter(|digest| roster.body().policy != Some(*digest)) {
-            let bundle = pending.policies.get(&digest).map(|bundle| policy::inspect(Path::new(""), bundle));
-            match bundle.transpose()?.flatten() {
-                Some((_, lines)) => lines.iter().for_each(|line| eprintln!("  {line}")),
-                None => eprintln!("  warning: the policy bundle {digest} is missing; read it before you sign"),
+
+        // The roster names a policy only by its digest, so show the text of a new one.
+        if let Some(digest) = proposal.body.policy
+            && roster.body().policy != Some(digest)
+        {
+            if let Some(bundle) = pending.policies.get(&digest)
+                && let Some((_, lines)) = policy::inspect(Path::new(""), bundle)?
+            {
+                lines.iter().for_each(|line| eprintln!("  {line}"));
+            } else {
+                eprintln!("  warning: the policy bundle {digest} is missing; read it before you sign");
             }
         }
+
         eprintln!("  {}", tally("signed", &proposal.signed_by(), &roster));
         Ok(())
     }
+}
+
+fn has_new_keys(current: &HubEntry, proposed: &HubEntry) -> bool {
+    proposed.authentication_key != current.authentication_key
+        || proposed.encryption_keys != current.encryption_keys
+        || proposed.tls_keys.iter().any(|key| !current.tls_keys.contains(key))
+        || proposed.logs.iter().zip(&current.logs).any(|(new, old)| new.keys.len() > old.keys.len())
 }
 
 /// Names the new members in `body` that do not exactly match an approved request.

@@ -20,15 +20,18 @@ pub(crate) fn connect(arguments: &ConnectArguments) -> Result<CommandReport> {
 
 /// Like [`MergedInput::verify`], with what the hubs carry added to the inbox.
 pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
-    let Some(id) = super::consortium()?.filter(|_| hubs::are_configured()) else {
-        return MergedInput::verify(workdir, inbox, id_argument);
+    let id = match super::consortium()? {
+        Some(id) if hubs::are_configured() => id,
+        _ => return MergedInput::verify(workdir, inbox, id_argument),
     };
+
     let fetched = hubs::exchange(&id, workdir.stored_chain(&id)?.as_ref(), &Packet::default())?;
     for (address, packet) in fetched.packets {
         let path = address.into();
         inbox.sources.push(Source { path, origin: Origin::Hub, packet, is_single_file: false, is_outdated: false });
     }
     inbox.warnings.extend_from_slice(&fetched.warnings);
+
     let mut input = MergedInput::verify(workdir, inbox, id_argument)?;
     if let Some(state) = &mut input.state {
         // These are also shown before signing: a hub that has failed may hold a rival proposal.
@@ -54,22 +57,27 @@ pub(super) fn post(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
     }
     let Some(state) = MergedInput::load(workdir)?.state else { return Ok(()) };
     let roster = state.roster();
-    // The other renewals in a packet are for the issuing CA.
-    let is_open = |part: &&PacketPart| {
+
+    // Post only the renewals that ask officers for new keys. The others are for the issuing CA.
+    let is_for_hubs = |part: &&PacketPart| {
         part.kind != PartKind::RENEWAL
             || state.pending.renewals.iter().any(|renewal| renewal.new_keys.is_some() && renewal.bytes == part.bytes)
     };
-    let packet: Packet = saved_packet(workdir).parts().filter(is_open).cloned().collect();
+    let packet: Packet = saved_packet(workdir).parts().filter(is_for_hubs).cloned().collect();
+
     let mut posted = hubs::exchange(&roster.consortium(), Some(&state.chain), &packet)?;
     posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
     outcome.warnings.append(&mut posted.warnings);
     if posted.accepted_by.is_empty() {
         return Ok(());
     }
+
+    // Those whom the hubs reach are taken off the list of who must be given the file.
     let addresses = posted.accepted_by.join(", ");
     if outcome.remove_reader(ANY_HUB) {
         outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
     }
+
     // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
     let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
     if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_reader(&officer.role)) {

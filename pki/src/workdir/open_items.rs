@@ -111,8 +111,12 @@ impl PendingRenewal {
 
     /// Whether applying this request to `current` gives exactly the keys of `proposed`.
     pub(super) fn explains(&self, current: &HubEntry, proposed: &HubEntry) -> bool {
-        let Some(keys) = self.new_keys.as_ref().filter(|_| self.body.hub == current.id) else { return false };
+        if self.body.hub != current.id {
+            return false;
+        }
+        let Some(keys) = &self.new_keys else { return false };
         let Some(period) = proposed.logs.last().and_then(|log| log.keys.last()) else { return false };
+
         let mut expected = current.clone();
         keys.apply(&mut expected, period.from);
         expected.tls_keys == proposed.tls_keys

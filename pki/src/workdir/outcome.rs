@@ -50,11 +50,13 @@ impl StepOutcome {
         overview.warnings.retain(|warning| !warnings.contains(warning));
         warnings.append(&mut overview.warnings);
         overview.warnings = warnings;
+
         let names: Vec<_> = readers.iter().map(|reader| &reader.name).collect();
         let json = json!({
             "done": done, "waiting": overview.waiting, "warnings": overview.warnings, "next": overview.next,
             "packet": packet.exists().then_some(packet), "readers": names,
         });
+
         let mut lines = [done, overview.lines()].concat();
         for group in readers.chunk_by(|a, b| a.command == b.command) {
             let names: Vec<_> = group.iter().map(|reader| reader.name.as_str()).collect();

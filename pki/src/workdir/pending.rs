@@ -10,7 +10,6 @@ use cresset_protocol::ids::{HubId, PolicyDigest, UnixSeconds};
 use cresset_protocol::limits::{
     ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX, HUBS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX,
 };
-use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody};
 use cresset_protocol::membership::associate::AssociateRequest;
 use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest};
@@ -20,6 +19,7 @@ use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{HubEntry, RosterBody, RosterSignature};
 use cresset_protocol::membership::welcome::WelcomeBundle;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 
 use super::inbox::{Inbox, Origin, Source, printable};
@@ -56,6 +56,8 @@ pub(super) struct PendingParts {
 }
 
 impl PendingParts {
+    /// Verifies the requests, decisions, proposals and signatures in the inbox, and keeps those that are still
+    /// open.
     pub(super) fn verify(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         // Each kind comes after those that it refers to.
         let readers: [(PartKind, PartReader); 7] = [
@@ -67,16 +69,20 @@ impl PendingParts {
             (PartKind::SIGNATURE, Self::add_signature),
             (PartKind::POLICY, Self::add_policy),
         ];
+
         let mut pending = Self::default();
         for (kind, add) in readers {
             for (source, bytes) in inbox.parts(kind) {
                 if let Err(error) = add(&mut pending, source, bytes, chain) {
+                    // Depending on where it came from, a bad part is an error, a warning, or a harmless leftover.
                     pending.warnings.extend(refuse(source, kind, bytes, error)?);
                 }
             }
         }
+
         let welcomes = inbox.parts(PartKind::WELCOME).filter_map(|(_, bytes)| WelcomeBundle::from_bytes(bytes).ok());
         pending.welcomed = welcomes.map(|welcome| welcome.hub).collect();
+
         pending.proposals.sort_by_key(|proposal| Reverse(proposal.signatures.len()));
         pending.drop_superseded_renewals();
         Ok(pending)
@@ -109,11 +115,14 @@ impl PendingParts {
         Some((&admitted.body.tls_key, admitted.body.created))
     }
 
+    /// Verifies a hub's or an associate's request to join, and keeps it as open unless its sender was already
+    /// admitted.
     fn add_request(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
         if self.requests.iter().any(|known| known.bytes == bytes) {
             return Ok(());
         }
         let roster = chain.effective();
+
         // Requests stay in the folder after the admission. They must not bring back a member that was removed since.
         if let Ok(request) = AssociateRequest::from_bytes(bytes) {
             if chain.iter().flat_map(|old| &old.body().associates).any(|old| old.encryption == request.encryption) {
@@ -122,18 +131,11 @@ impl PendingParts {
         } else {
             let body: EnrolmentBody = codec::decode(&EnrolmentRequest::from_bytes(bytes)?.body, ENROLMENT_BYTES_MAX)?;
             if let Some(hub) = roster.hub(&body.hub) {
-                let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
-                let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
-                if is_listed && is_new && applicant::hub(bytes, &roster.consortium(), clock::now()).is_ok() {
-                    self.admitted.push(AdmittedHubRequest {
-                        path: source.exchange_file(),
-                        bytes: bytes.to_vec(),
-                        body,
-                    });
-                }
+                self.add_admitted(source, bytes, body, hub, &roster);
                 return Ok(());
             }
         }
+
         let applicant = Applicant::read(bytes, &roster.consortium())?;
         applicant.check_against(&roster)?;
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
@@ -148,18 +150,36 @@ impl PendingParts {
         Ok(())
     }
 
+    /// Keeps the request with which an active hub joined, because the issuing CA takes the key to certify from it.
+    fn add_admitted(
+        &mut self,
+        source: &Source,
+        bytes: &[u8],
+        body: EnrolmentBody,
+        hub: &HubEntry,
+        roster: &VerifiedRoster,
+    ) {
+        let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
+        let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
+        if is_listed && is_new && applicant::hub(bytes, &roster.consortium(), clock::now()).is_ok() {
+            self.admitted.push(AdmittedHubRequest { path: source.exchange_file(), bytes: bytes.to_vec(), body });
+        }
+    }
+
     fn add_renewal(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
         let request = RenewalRequest::from_bytes(bytes)?;
         let digest = request.digest();
         if self.renewals.iter().any(|known| known.digest == digest) {
             return Ok(());
         }
+
         let roster = chain.effective();
         let body = request.authenticate(&roster, clock::now(), &Verifier)?;
         let Some(hub) = roster.hub(&body.hub) else { return Ok(()) };
         // A request that was already applied fails this check, and then only asks for a certificate.
         let checked = request.check(&roster, clock::now(), &Verifier).ok();
         let new_keys = checked.filter(|checked| asks_for_new_keys(&body, hub) && !checked.ends_newer_key(chain));
+
         check_room(&self.renewals, REQUESTS_MAX, "renewal requests")?;
         let path = source.exchange_file();
         let domain = hub.domain.clone();
@@ -202,6 +222,7 @@ impl PendingParts {
             }
             return Ok(());
         }
+
         // Old decisions stay in the folder, and those in a packet lapse with their request.
         let is_recent = body.issued >= roster.body().issued && !is_expired(body.issued);
         let is_settled = source.has_any(&[PartKind::JOIN_REQUEST])

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::root_handover::RootHandover;
 use cresset_protocol::membership::roster::{Officer, RosterBody};
 use data_encoding::HEXLOWER;
 
@@ -27,75 +29,129 @@ pub(super) fn draft(
 ) -> Result<Option<PendingRosterProposal>> {
     let chain = &state.chain;
     let Ok(current) = chain.settled() else { return Ok(None) };
-    let mut body = roster::draft(chain, roster::LIFE_DAYS);
-    let issued = body.issued;
-    let mut is_changed = false;
-    // Changes are checked one by one, so that one which needs `--exception` does not block the others.
-    let mut try_change = |name: &str, change: &dyn Fn(&mut RosterBody) -> Result<()>| -> Result<()> {
-        let mut changed = body.clone();
-        change(&mut changed)?;
-        roster::encrypt_groups(chain, &mut changed, holder)?;
-        match chain.check_unsigned(&roster::encode_next(chain, &changed)?, clock::now()) {
-            Ok(_) => {
-                body = changed;
-                is_changed = true;
-            }
-            Err(error) => done.push(format!("Not proposed: {name}: {error}. See `cresset-pki roster next --help`.")),
-        }
-        Ok(())
-    };
-    for request in state.pending.requests.iter().filter(|request| request.is_approved(&current)) {
-        try_change(&request.applicant.name(), &|body| request.admit(&current, body))?;
-    }
-    let mut rotated = BTreeSet::new();
-    for renewal in &state.pending.renewals {
-        let hub = renewal.body.hub;
-        let Some(keys) = renewal.new_keys.as_ref().filter(|_| !rotated.contains(&hub)) else { continue };
-        let domain = &renewal.domain;
-        eprintln!("{domain} requests new keys\n  digest {}", HEXLOWER.encode(&renewal.digest));
-        if consent::agrees(&format!("Did {domain} read you this digest?")) {
-            rotated.insert(hub);
-            let changeover = UnixSeconds(issued.0.saturating_add(CHANGEOVER_SECONDS));
-            try_change(domain, &|body| {
-                body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| keys.apply(entry, changeover));
-                Ok(())
-            })?;
-        }
-    }
-    for offer in &state.pending.offers {
-        let role = &offer.officer.role;
-        let is_taken = current.body().officers.iter().any(|officer| officer.role == *role);
-        eprintln!("Offer to {} the officer `{role}`", if is_taken { "REPLACE" } else { "ADD" });
-        roster::officer_words(&offer.officer).iter().for_each(|key| eprintln!("  {key}"));
-        if consent::agrees("Anybody can write an offer. Did the appointed officer read you these digests?") {
-            try_change(role, &|body| {
-                appoint(body, &offer.officer);
-                Ok(())
-            })?;
-        }
-    }
-    let confirmed = state.new_root.handovers.iter().find(|handover| {
-        eprintln!("The root hands over to a new root\n{}", root::review::describe(&handover.terms.new).join("\n"));
-        consent::agrees("Did the holder of the new root read you this key?")
-    });
-    let root = confirmed.cloned();
+    let body = roster::draft(chain, roster::LIFE_DAYS);
+    let mut builder = ProposalBuilder { state, holder, done, body, is_changed: false };
+
+    builder.admit_approved(&current)?;
+    builder.renew_hub_keys()?;
+    builder.appoint_officers(&current)?;
+
+    // A new root and a later expiry each need a version, but no change to its members.
+    let root = confirm_handover(state);
     if root.is_some() {
-        try_change("new root", &|_| Ok(()))?;
+        builder.accept_if_valid("new root", builder.body.clone())?;
     }
     if state.is_roster_due() {
         eprintln!("The roster is valid until {}; the next version renews it.", clock::date(current.body().expires));
-        try_change("renewal", &|_| Ok(()))?;
+        builder.accept_if_valid("renewal", builder.body.clone())?;
     }
-    if !is_changed {
+    if !builder.is_changed {
         return Ok(None);
     }
+
+    let mut extensions = ExtensionChanges { root, ..Default::default() };
     // The first hubs of a consortium have nothing to catch up on.
-    let grants_history = history_days > 0 && !current.hubs().is_empty();
-    let first_day = (issued.0 / DAY).saturating_sub(history_days.into());
-    let history_from = grants_history.then_some(UnixSeconds(first_day * DAY));
-    let bytes = encode_with(chain, &body, &ExtensionChanges { history_from, root, ..Default::default() })?;
+    if history_days > 0 && !current.hubs().is_empty() {
+        let first_day = (builder.body.issued.0 / DAY).saturating_sub(history_days.into());
+        extensions.history_from = Some(UnixSeconds(first_day * DAY));
+    }
+
+    let bytes = encode_with(chain, &builder.body, &extensions)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
+}
+
+/// The body of the next version. Changes are checked one by one, so that one which needs `--exception` does not block the others.
+struct ProposalBuilder<'a> {
+    state: &'a ConsortiumState,
+    holder: &'a Keyholder,
+    /// Lines for the command's report.
+    done: &'a mut Vec<String>,
+    body: RosterBody,
+    is_changed: bool,
+}
+
+impl ProposalBuilder<'_> {
+    fn admit_approved(&mut self, current: &VerifiedRoster) -> Result<()> {
+        for request in self.state.pending.requests.iter().filter(|request| request.is_approved(current)) {
+            let mut changed = self.body.clone();
+            request.admit(current, &mut changed)?;
+            self.accept_if_valid(&request.applicant.name(), changed)?;
+        }
+        Ok(())
+    }
+
+    /// Applies, for each hub, the newest request for new keys that the officer confirms.
+    fn renew_hub_keys(&mut self) -> Result<()> {
+        let changeover = UnixSeconds(self.body.issued.0.saturating_add(CHANGEOVER_SECONDS));
+        let mut confirmed_hubs = BTreeSet::new();
+        for renewal in &self.state.pending.renewals {
+            let hub = renewal.body.hub;
+            let Some(keys) = &renewal.new_keys else { continue };
+            if confirmed_hubs.contains(&hub) {
+                continue;
+            }
+
+            // A thief of the hub's keys could sign a request too, so it is compared over a second channel.
+            let domain = &renewal.domain;
+            eprintln!("{domain} requests new keys\n  digest {}", HEXLOWER.encode(&renewal.digest));
+            if !consent::agrees(&format!("Did {domain} read you this digest?")) {
+                continue;
+            }
+            confirmed_hubs.insert(hub);
+
+            let mut changed = self.body.clone();
+            for entry in changed.hubs.iter_mut().filter(|entry| entry.id == hub) {
+                keys.apply(entry, changeover);
+            }
+            self.accept_if_valid(domain, changed)?;
+        }
+        Ok(())
+    }
+
+    /// Adds or replaces each officer whose offer the holder confirms.
+    fn appoint_officers(&mut self, current: &VerifiedRoster) -> Result<()> {
+        for offer in &self.state.pending.offers {
+            let role = &offer.officer.role;
+            let is_taken = current.body().officers.iter().any(|officer| officer.role == *role);
+            eprintln!("Offer to {} the officer `{role}`", if is_taken { "REPLACE" } else { "ADD" });
+            roster::officer_words(&offer.officer).iter().for_each(|key| eprintln!("  {key}"));
+
+            if consent::agrees("Anybody can write an offer. Did the appointed officer read you these digests?") {
+                let mut changed = self.body.clone();
+                appoint(&mut changed, &offer.officer);
+                self.accept_if_valid(role, changed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes `changed` as the new body if it may follow the chain. Otherwise reports why the change called `name` is left out.
+    fn accept_if_valid(&mut self, name: &str, mut changed: RosterBody) -> Result<()> {
+        let chain = &self.state.chain;
+        roster::encrypt_groups(chain, &mut changed, self.holder)?;
+        match chain.check_unsigned(&roster::encode_next(chain, &changed)?, clock::now()) {
+            Ok(_) => {
+                self.body = changed;
+                self.is_changed = true;
+            }
+            Err(error) => {
+                self.done.push(format!("Not proposed: {name}: {error}. See `cresset-pki roster next --help`."))
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Shows each handover to a new root, and returns the first that the officer confirms.
+fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
+    for handover in &state.new_root.handovers {
+        eprintln!("The root hands over to a new root\n{}", root::review::describe(&handover.terms.new).join("\n"));
+        if consent::agrees("Did the holder of the new root read you this key?") {
+            return Some(handover.clone());
+        }
+    }
+    None
 }
 
 /// Adds or replaces an officer, and raises the quorum if it would no longer be a majority.

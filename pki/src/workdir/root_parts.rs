@@ -29,6 +29,8 @@ pub(super) struct RootReplacement {
 }
 
 impl RootReplacement {
+    /// Collects the valid offers of a new root, and the valid handovers to one, from the inbox.
+    ///
     /// An unusable part never blocks the rest of a packet. It adds a warning if the user named its file.
     pub(super) fn verify(
         inbox: &Inbox,
@@ -36,13 +38,16 @@ impl RootReplacement {
         known: &KnownCertificates,
         warnings: &mut Vec<String>,
     ) -> Self {
-        let mut found = Self::default();
+        let mut replacement = Self::default();
+
+        // Handovers come first, so that an offer which one of them answers is not listed as open.
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
             // Named files come first, so that parts saved from earlier packets cannot use up the limit.
             let mut parts: Vec<_> = inbox.parts(kind).collect();
             parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
+
             for (source, bytes) in parts {
-                if let Err(error) = found.add(bytes, chain, known)
+                if let Err(error) = replacement.add(bytes, chain, known)
                     && source.origin == Origin::Argument
                 {
                     warnings.push(format!(
@@ -53,7 +58,7 @@ impl RootReplacement {
                 }
             }
         }
-        found
+        replacement
     }
 
     pub(super) fn add_to(&self, packet: &mut Packet) {
@@ -68,37 +73,56 @@ impl RootReplacement {
         self.offers.iter().chain(self.handovers.iter().map(|handover| &handover.terms.new))
     }
 
+    /// Verifies an encoded offer or handover, and keeps it unless it is known or its replacement is complete.
     fn add(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
         let roster = chain.effective();
         let handover = parse_handover(bytes);
-        let new = handover.as_ref().map(|handover| handover.terms.new.clone()).or_else(|| parse_offer(bytes));
-        let new = new.ok_or(PkiError::Needs("an undamaged offer or handover"))?;
+        let new = match &handover {
+            Some(handover) => handover.terms.new.clone(),
+            None => parse_offer(bytes).ok_or(PkiError::Needs("an undamaged offer or handover"))?,
+        };
+
         // Left over from a replacement that is complete.
         if new.root_digest() == roster.body().root_certificate || is_retired(chain, &key_of(&new.root)?) {
             return Ok(());
         }
         check_offer(chain, &known.authorities()?, &new)?;
-        if let Some(handover) = handover {
-            handover.verify(&roster.consortium(), roster.body(), clock::now(), &Verifier).map_err(RosterError::from)?;
-            // A handover that no proposal can use must not hide the offer from the old root.
-            check_offer(chain, &handover.terms.old, &new)?;
-            if self.handovers.iter().any(|other| other.terms == handover.terms) {
-                return Ok(());
-            }
-            if self.handovers.len() == OFFERS_MAX {
-                return Err(PkiError::TooMany { what: "handovers to a new root", max: OFFERS_MAX });
-            }
-            self.handovers.push(handover);
-        } else if !self.candidates().any(|other| *other == new) {
-            let created = parse(&new.root)?.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
-            if created.saturating_add(OFFER_DAYS * DAY) < clock::now().0 {
-                return Err(PkiError::RootOfferExpired);
-            }
-            if self.offers.len() == OFFERS_MAX {
-                return Err(PkiError::TooMany { what: "offers of a new root", max: OFFERS_MAX });
-            }
-            self.offers.push(new);
+
+        match handover {
+            Some(handover) => self.add_handover(handover, chain),
+            None => self.add_offer(new),
         }
+    }
+
+    fn add_handover(&mut self, handover: RootHandover, chain: &RosterChain) -> Result<()> {
+        let roster = chain.effective();
+        handover.verify(&roster.consortium(), roster.body(), clock::now(), &Verifier).map_err(RosterError::from)?;
+        // A handover that no proposal can use must not hide the offer from the old root.
+        check_offer(chain, &handover.terms.old, &handover.terms.new)?;
+
+        if self.handovers.iter().any(|other| other.terms == handover.terms) {
+            return Ok(());
+        }
+        if self.handovers.len() == OFFERS_MAX {
+            return Err(PkiError::TooMany { what: "handovers to a new root", max: OFFERS_MAX });
+        }
+        self.handovers.push(handover);
+        Ok(())
+    }
+
+    fn add_offer(&mut self, offer: CaCertificates) -> Result<()> {
+        if self.candidates().any(|other| *other == offer) {
+            return Ok(());
+        }
+
+        let created = parse(&offer.root)?.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
+        if created.saturating_add(OFFER_DAYS * DAY) < clock::now().0 {
+            return Err(PkiError::RootOfferExpired);
+        }
+        if self.offers.len() == OFFERS_MAX {
+            return Err(PkiError::TooMany { what: "offers of a new root", max: OFFERS_MAX });
+        }
+        self.offers.push(offer);
         Ok(())
     }
 }

@@ -13,12 +13,14 @@ use crate::root::{handover, review};
 /// Offers the holder's key as the next root, unless it is the current one. Creates the key on an empty token.
 pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
     let old = state.certificates.authorities()?;
-    let held = handover::held_key(holder)?;
-    if held == Some(review::key_of(&old.root)?) {
+    let own_key = handover::held_key(holder)?;
+    if own_key == Some(review::key_of(&old.root)?) {
         return Ok(());
     }
-    let earlier = state.new_root.candidates().find(|new| review::key_of(&new.root).ok() == held).cloned();
-    let new = match earlier {
+
+    // A repeated command reuses its offer, which the old root may have answered already.
+    let earlier_offer = state.new_root.candidates().find(|new| review::key_of(&new.root).ok() == own_key).cloned();
+    let new = match earlier_offer {
         Some(new) => new,
         None => {
             let new = handover::offer(holder, &state.chain, &old)?;
@@ -27,11 +29,14 @@ pub(super) fn offer(holder: &Keyholder, state: &mut ConsortiumState, outcome: &m
             new
         }
     };
+
     outcome.done.push(
         "Your packet offers a new root. Read its key to the old root's holder and the officers by telephone:"
             .to_owned(),
     );
     outcome.done.extend(review::describe(&new));
+
+    // An offer that has become a handover no longer needs the old root.
     if state.new_root.offers.contains(&new) {
         outcome.add_holder(OLD_ROOT);
     }
@@ -47,6 +52,7 @@ pub(super) fn hand_over(holder: &Keyholder, state: &mut ConsortiumState, outcome
     if handover::held_key(holder)? != Some(review::key_of(&old.root)?) {
         return Ok(());
     }
+
     let is_confirmed = |new: &CaCertificates| {
         eprintln!("Offer of a new root, which anybody can write\n{}", review::describe(new).join("\n"));
         consent::agrees(handover::QUESTION)

@@ -58,9 +58,13 @@ impl ConsortiumState {
     /// The key for which the hub has requested a certificate, unless a known certificate answers that request.
     pub(super) fn requested_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
         let (key, not_before) = self.pending.certificate_request(hub)?;
-        let issued = |one: &Certificate| not_after(one).0.saturating_sub(HUB_DAYS * DAY);
-        let known = self.certificates.hubs.get(&p384_spki_digest(key));
-        known.is_none_or(|one| issued(one).saturating_add(CLOCK_SKEW_SECONDS_MAX) < not_before.0).then(|| key.clone())
+        if let Some(certificate) = self.certificates.hubs.get(&p384_spki_digest(key)) {
+            let issued = not_after(certificate).0.saturating_sub(HUB_DAYS * DAY);
+            if issued.saturating_add(CLOCK_SKEW_SECONDS_MAX) >= not_before.0 {
+                return None;
+            }
+        }
+        Some(key.clone())
     }
 
     /// The key that the issuing CA should certify now: on request, or because the certificate is expiring.
@@ -109,19 +113,27 @@ impl ConsortiumState {
         let (Some(root), Some(issuing)) = (&self.certificates.root, &self.certificates.issuing) else { return Ok(()) };
         let roster = self.roster();
         let now = clock::now();
+
         // Encryption is randomised. Keeping the saved welcomes lets a repeated command leave the packet unchanged.
-        let is_same = packet.of_kind(PartKind::CERTIFICATE).eq(saved.of_kind(PartKind::CERTIFICATE));
-        let saved = saved.of_kind(PartKind::WELCOME).filter_map(|bytes| WelcomeBundle::from_bytes(bytes).ok());
-        let saved: Vec<_> = saved.filter(|_| is_same).collect();
+        let has_same_certificates = packet.of_kind(PartKind::CERTIFICATE).eq(saved.of_kind(PartKind::CERTIFICATE));
+        let mut reusable = Vec::new();
+        if has_same_certificates {
+            reusable.extend(saved.of_kind(PartKind::WELCOME).filter_map(|bytes| WelcomeBundle::from_bytes(bytes).ok()));
+        }
+
         let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
         for hub in roster.active_hubs() {
-            let leaf = self.certificate_of(hub).filter(|leaf| check_issued(leaf, issuing, now).is_ok());
-            let key = hub.encryption_key_at(now).or(hub.encryption_keys.first());
-            let (Some(leaf), Some(key)) = (leaf, key) else { continue };
+            let Some(leaf) = self.certificate_of(hub) else { continue };
+            if check_issued(leaf, issuing, now).is_err() {
+                continue;
+            }
+            let Some(key) = hub.encryption_key_at(now).or(hub.encryption_keys.first()) else { continue };
+
             let key_id = encryption_key_id(&key.key);
-            let welcome = match saved.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
+            let welcome = match reusable.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
                 Some(welcome) => welcome.clone(),
                 None => {
+                    // The packet carries the whole chain, so the welcome needs only its first roster.
                     let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
                     let certificates = [der(leaf)?, der(issuing)?, der(root)?];
                     issue::encrypt_welcome(roster.consortium(), hub.id, &key.key, certificates, founding)?

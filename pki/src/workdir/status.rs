@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use cresset_cli::deadlines::Deadline;
+use cresset_protocol::ids::UnixSeconds;
 use serde_json::json;
 
 use super::inbox::Inbox;
@@ -15,37 +17,62 @@ use crate::{clock, roster};
 /// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
 const DATES_SHOWN: usize = 8;
 
+/// Reports the members, the expiry dates and the pending tasks, and saves the newest roster found on the way.
 pub(crate) fn run() -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let inbox = Inbox::read(&workdir, &[])?;
     let input = online::fetch_and_verify(&workdir, inbox, None)?;
     let now = clock::now();
-    let outlook = TaskOverview::of(&workdir, &input)?;
+    let overview = TaskOverview::of(&workdir, &input)?;
+
     let mut lines = vec![format!("You are `{}`.", workdir.role)];
     let mut members = None;
     let mut dates = Vec::new();
     let mut unknown = Vec::new();
+
+    // Before the founding there is no roster, and only the tasks are shown.
     if let Some(state) = &input.state {
         let chain = &state.chain;
         super::remember(chain)?;
         let suspended = SuspendedHubs::find(chain, &[], &[&workdir.exchange, Path::new(".")])?;
         lines.extend(roster::describe(chain, &suspended, now));
         members = Some(roster::to_json(chain, &suspended, now));
-        let all = expiry::all(&workdir, state);
-        let shown: Vec<_> = all.iter().enumerate().filter(|(at, one)| *at < DATES_SHOWN || one.is_due(now)).collect();
-        lines.push("Expiry dates".to_owned());
-        lines.extend(shown.iter().map(|(_, one)| expiry::line(one, now)));
-        lines.extend((all.len() > shown.len()).then(|| format!("  and {} later ones", all.len() - shown.len())));
+
+        let deadlines = expiry::all(&workdir, state);
         unknown = expiry::unknown(state);
-        lines.extend(unknown.iter().map(|what| format!("  {:<24}  {what}", "unknown")));
-        lines.extend((!unknown.is_empty()).then(|| "  The issuing CA's packet has the unknown dates.".to_owned()));
-        dates.extend(all.iter().map(|one| json!({ "what": one.what(), "at": one.at, "due": one.is_due(now) })));
+        lines.extend(format_expiry_dates(&deadlines, &unknown, now));
+        for deadline in &deadlines {
+            dates.push(json!({ "what": deadline.what(), "at": deadline.at, "due": deadline.is_due(now) }));
+        }
     }
-    lines.extend(outlook.lines());
-    lines.push(outlook.next_line());
+
+    lines.extend(overview.lines());
+    lines.push(overview.next_line());
     let json = json!({
-        "role": workdir.role, "roster": members, "expiry": dates, "waiting": outlook.waiting,
-        "warnings": outlook.warnings, "next": outlook.next, "expiry_unknown": unknown,
+        "role": workdir.role, "roster": members, "expiry": dates, "waiting": overview.waiting,
+        "warnings": overview.warnings, "next": overview.next, "expiry_unknown": unknown,
     });
     Ok(CommandReport::new(lines, json))
+}
+
+/// Lists the earliest deadlines and all that are due, and then the certificates whose dates are `unknown`.
+fn format_expiry_dates(deadlines: &[Deadline], unknown: &[String], now: UnixSeconds) -> Vec<String> {
+    let mut lines = vec!["Expiry dates".to_owned()];
+    let mut omitted = 0;
+    for (index, deadline) in deadlines.iter().enumerate() {
+        if index < DATES_SHOWN || deadline.is_due(now) {
+            lines.push(expiry::line(deadline, now));
+        } else {
+            omitted += 1;
+        }
+    }
+    if omitted > 0 {
+        lines.push(format!("  and {omitted} later ones"));
+    }
+
+    if !unknown.is_empty() {
+        lines.extend(unknown.iter().map(|name| format!("  {:<24}  {name}", "unknown")));
+        lines.push("  The issuing CA's packet has the unknown dates.".to_owned());
+    }
+    lines
 }

@@ -36,6 +36,7 @@ pub(crate) struct ContinueArguments {
     history_days: u16,
 }
 
+/// Verifies the key holder's input, runs every step that waits for this role, and reports who must act next.
 pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
@@ -43,12 +44,15 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let inbox = Inbox::read(&workdir, &arguments.files)?;
     let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = StepOutcome::default();
+
+    // Before the issuing CA saves a consortium id, it checks that this consortium has certified its key.
     if workdir.role == ISSUING
         && arguments.consortium.is_some()
         && let Some(state) = &input.state
     {
         outcome.done.extend(authority_steps::confirm_founding(&holder, state)?);
     }
+
     if let Some(mut state) = accept(&workdir, &holder, input, &mut outcome)? {
         let officer = OfficerSteps {
             workdir: &workdir,
@@ -58,6 +62,8 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
             warnings: &outcome.warnings,
         };
         officer.run(&evidence, arguments.history_days)?;
+
+        // Anybody can assemble a roster that has its quorum. The CAs then work under that roster.
         let mut state = assemble(&workdir, state, &mut outcome)?;
         match workdir.role.as_str() {
             ISSUING => authority_steps::issue_due(&workdir, holder, &mut state, &mut outcome)?,
@@ -72,6 +78,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
         }
         state.save(&workdir)?;
     }
+
     add_remaining_tasks(&workdir, &mut outcome)?;
     online::post(&workdir, &mut outcome)?;
     Ok(outcome.report(&workdir.packet_path()))
@@ -84,16 +91,22 @@ pub(super) fn accept(
     mut input: MergedInput,
     outcome: &mut StepOutcome,
 ) -> Result<Option<ConsortiumState>> {
-    if let Some(state) = input.state.as_ref().filter(|_| workdir.role == ISSUING) {
+    if let Some(state) = &input.state
+        && workdir.role == ISSUING
+    {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
         newest::check(holder, &state.chain)?;
     }
+
     input.store(workdir)?;
     outcome.warnings.append(&mut input.warnings);
+
     // Whoever has confirmed a consortium id takes part in no other founding.
     if super::consortium()?.is_none() {
         outcome.done.extend(ceremony::take_turn(&workdir.exchange, &workdir.role, holder)?);
     }
+
+    // The steps above may have confirmed an id, and added the last signature.
     if let Some(id) = super::consortium()?
         && ceremony::finish_if_complete(&workdir.exchange, &id)?
         && input.state.is_none()
@@ -105,6 +118,7 @@ pub(super) fn accept(
         }
         input = MergedInput::load(workdir)?;
     }
+
     if let Some(state) = &input.state {
         state.save(workdir)?;
     } else {
@@ -132,29 +146,34 @@ pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) 
 
 /// Adds the proposal that a quorum has signed to the chain, and returns the state under the newest roster.
 fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut StepOutcome) -> Result<ConsortiumState> {
-    let before = state.roster();
-    let mut signed = state.pending.proposals.iter().filter(|proposal| proposal.has_quorum(&before));
+    let previous = state.roster();
+    let mut signed = state.pending.proposals.iter().filter(|proposal| proposal.has_quorum(&previous));
     let Some(proposal) = signed.next() else { return Ok(state) };
-    if let Some(twin) = signed.next() {
-        return Err(PkiError::SignedTwins { first: proposal.digest, second: twin.digest });
+    if let Some(rival) = signed.next() {
+        return Err(PkiError::SignedTwins { first: proposal.digest, second: rival.digest });
     }
+
     let signatures = proposal.signatures.values().cloned().collect();
     state.chain.accept(&SignedRoster::new(proposal.bytes.clone(), signatures), clock::now(), &Verifier)?;
     super::remember(&state.chain)?;
     outcome.done.push(format!("Version {} is valid.", proposal.body.version));
 
+    // What is still open depends on the roster, so verify the input again.
     let state = MergedInput::load(workdir)?.state.unwrap_or(state);
     let roster = state.roster();
-    let has_hubs = before.active_hubs().next().is_some();
+    let has_hubs = previous.active_hubs().next().is_some();
+
     // Running hubs give each roster to the issuing service. Otherwise the issuing CA depends on the packet.
-    let tells_issuing = workdir.role != ISSUING && !(has_hubs && roster.extensions().desk().is_some());
-    if tells_issuing && roster.active_hubs().any(|hub| state.requested_key(hub).is_some()) {
+    let issuing_needs_packet = workdir.role != ISSUING && !(has_hubs && roster.extensions().desk().is_some());
+
+    // Readers are listed once, in order. The issuing CA comes before the hubs only if one waits for a certificate.
+    if issuing_needs_packet && roster.active_hubs().any(|hub| state.requested_key(hub).is_some()) {
         outcome.add_holder(ISSUING);
     }
     if has_hubs {
         outcome.add_reader(ANY_HUB, "cresset roster import PACKET");
     }
-    if tells_issuing {
+    if issuing_needs_packet {
         outcome.add_holder(ISSUING);
     }
     Ok(state)

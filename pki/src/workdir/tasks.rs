@@ -59,7 +59,9 @@ impl TaskOverview {
     /// The warnings and the waiting tasks.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines: Vec<_> = self.warnings.iter().map(|warning| format!("warning: {warning}")).collect();
-        lines.extend((!self.waiting.is_empty()).then(|| "Waiting".to_owned()));
+        if !self.waiting.is_empty() {
+            lines.push("Waiting".to_owned());
+        }
         lines.extend(self.waiting.iter().map(|waiting| format!("  {}", waiting.what)));
         lines
     }
@@ -78,86 +80,130 @@ impl TaskOverview {
         self.waiting.push(KeyholderTask { what, who, command: command.map(str::to_owned) });
     }
 
+    /// Adds the one task of a key holder who has no verified roster yet: a founding step, or getting what is
+    /// missing.
     fn add_founding(&mut self, workdir: &Workdir) -> Result<()> {
-        let me = vec![workdir.role.clone()];
-        let is_confirmed = super::consortium()?.is_some();
+        let own_role = vec![workdir.role.clone()];
+        let has_consortium_id = super::consortium()?.is_some();
+
         match ceremony::progress(&workdir.exchange)? {
+            // A ceremony is under way, and waits for the roles in `who`.
             Some(CeremonyProgress { name, waiting: Some((what, who)), is_first_step, has_renewal })
-                if is_confirmed || !workdir.shared_roster().exists() =>
+                if has_consortium_id || !workdir.shared_roster().exists() =>
             {
-                self.warnings.extend((!has_renewal).then(|| NO_RENEWAL_WARNING.to_owned()));
-                self.reader = who.first().filter(|_| !who.contains(&workdir.role)).cloned();
+                if !has_renewal {
+                    self.warnings.push(NO_RENEWAL_WARNING.to_owned());
+                }
+                self.reader = if who.contains(&workdir.role) { None } else { who.first().cloned() };
                 self.needs_init = is_first_step && self.reader.is_some();
                 let command = if self.needs_init { "cresset-pki init --role ROLE --module FILE" } else { CONTINUE };
                 self.wait(format!("founding of `{name}`: {what} missing from {}", who.join(", ")), who, Some(command));
             }
-            Some(_) if is_confirmed => self.wait("founding: all steps are complete".to_owned(), me, Some(CONTINUE)),
-            None if is_confirmed => {
-                self.wait("the roster is missing: ask an officer for a packet".to_owned(), me, Some(CONTINUE));
+            Some(_) if has_consortium_id => {
+                self.wait("founding: all steps are complete".to_owned(), own_role, Some(CONTINUE))
+            }
+            None if has_consortium_id => {
+                self.wait("the roster is missing: ask an officer for a packet".to_owned(), own_role, Some(CONTINUE));
             }
             None if !workdir.shared_roster().exists() => {
-                self.wait("the founding plan is missing: pass plan.toml or a packet".to_owned(), me, Some(CONTINUE));
+                self.wait(
+                    "the founding plan is missing: pass plan.toml or a packet".to_owned(),
+                    own_role,
+                    Some(CONTINUE),
+                );
             }
+
+            // The consortium exists, but its files cannot be verified without its id.
             _ => {
                 let what = "ask an officer to tell you the consortium id; do not take it from the folder".to_owned();
-                self.wait(what, me, Some("cresset-pki continue --consortium ID"));
+                self.wait(what, own_role, Some("cresset-pki continue --consortium ID"));
             }
         }
         Ok(())
     }
 
+    /// Adds everything that waits for officers, and chooses the officer who should get the holder's packet next.
     fn add_officer_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
         let roster = state.roster();
         let pending = &state.pending;
         let officers = others(&roster, &BTreeSet::new());
+
+        // While a proposal is open, tasks that need a new one are listed without a command.
         let can_propose = pending.proposals.is_empty();
-        let propose = can_propose.then_some(CONTINUE);
+        let propose_command = can_propose.then_some(CONTINUE);
         if state.chain.is_disputed() {
             let what = "two conflicting rosters were signed; the next version must resolve them".to_owned();
             self.wait(what, officers.clone(), can_propose.then_some("cresset-pki roster next"));
         }
-        // An officer who has signed one proposal cannot sign its rival.
-        let committed: BTreeSet<_> = pending.proposals.iter().flat_map(|proposal| proposal.signed_by()).collect();
-        for proposal in &pending.proposals {
-            let what = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
-            let who = if proposal.has_quorum(&roster) { officers.clone() } else { others(&roster, &committed) };
-            let command = (!who.is_empty()).then_some(CONTINUE);
-            self.wait(format!("{what}: {}", tally("signed", &proposal.signed_by(), &roster)), who, command);
+        self.add_signing_tasks(state, &roster);
+
+        for request in &pending.requests {
+            self.add_request(request, &roster, can_propose);
         }
-        let free = others(&roster, &committed).len();
-        if pending.proposals.first().is_some_and(|best| best.signatures.len() + free < roster.body().quorum as usize) {
-            self.warnings
-                .push("no proposal can reach a quorum; see the signing journal in docs/guides/pki.md".to_owned());
-        }
-        pending.requests.iter().for_each(|request| self.add_request(request, &roster, can_propose));
         for renewal in pending.renewals.iter().filter(|renewal| renewal.new_keys.is_some()) {
             let file = file_note(renewal.path.as_deref());
-            self.wait(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), propose);
+            self.wait(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), propose_command);
         }
         let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
         for role in &successors {
-            self.wait(format!("{role}: offers new keys"), others(&roster, &BTreeSet::from([*role])), propose);
+            self.wait(format!("{role}: offers new keys"), others(&roster, &BTreeSet::from([*role])), propose_command);
         }
         if !state.new_root.handovers.is_empty() {
-            self.wait("the root hands over to a new root".to_owned(), officers.clone(), propose);
+            self.wait("the root hands over to a new root".to_owned(), officers.clone(), propose_command);
         }
-        let mut tasks = self.waiting.iter().filter(|task| task.command.is_some());
-        let task = tasks.find(|task| !task.who.contains(&workdir.role));
-        self.reader =
-            task.and_then(|task| task.who.iter().min_by_key(|role| successors.contains(role.as_str()))).cloned();
+
+        self.reader = self.choose_next_officer(&workdir.role, &successors);
+
+        // This comes after the choice, because an officer needs nobody's packet to renew the roster.
         if state.is_roster_due() && can_propose {
-            self.wait(format!("version {} of the roster is due for renewal", roster.version()), officers, propose);
+            self.wait(
+                format!("version {} of the roster is due for renewal", roster.version()),
+                officers,
+                propose_command,
+            );
         }
     }
 
+    /// Adds a task for each open proposal, and warns if the officers are split so that none can reach a quorum.
+    fn add_signing_tasks(&mut self, state: &ConsortiumState, roster: &VerifiedRoster) {
+        let proposals = &state.pending.proposals;
+        // An officer who has signed one proposal cannot sign its rival.
+        let committed: BTreeSet<_> = proposals.iter().flat_map(|proposal| proposal.signed_by()).collect();
+        let uncommitted = others(roster, &committed);
+
+        for proposal in proposals {
+            let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
+            let roles =
+                if proposal.has_quorum(roster) { others(roster, &BTreeSet::new()) } else { uncommitted.clone() };
+            let command = if roles.is_empty() { None } else { Some(CONTINUE) };
+            self.wait(format!("{title}: {}", tally("signed", &proposal.signed_by(), roster)), roles, command);
+        }
+
+        if let Some(leading) = proposals.first()
+            && leading.signatures.len() + uncommitted.len() < roster.body().quorum as usize
+        {
+            self.warnings
+                .push("no proposal can reach a quorum; see the signing journal in docs/guides/pki.md".to_owned());
+        }
+    }
+
+    /// An officer for the first task that only others can advance. Prefers one whose keys are not being replaced.
+    fn choose_next_officer(&self, own_role: &String, successors: &BTreeSet<&str>) -> Option<String> {
+        let task = self.waiting.iter().find(|task| task.command.is_some() && !task.who.contains(own_role))?;
+        task.who.iter().min_by_key(|role| successors.contains(role.as_str())).cloned()
+    }
+
+    /// Adds what waits for the root and for the issuing CA.
     fn add_certificate_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
         let roster = state.roster();
         let is_issuing = workdir.role == ISSUING;
         let issuing = vec![ISSUING.to_owned()];
         let desk = roster.extensions().desk();
+
         if !state.new_root.offers.is_empty() {
             self.wait("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
         }
+
         if state.certificates.issuing_request.is_some() {
             self.wait("the issuing CA asks for its next certificate".to_owned(), vec![ROOT.to_owned()], Some(CONTINUE));
             if is_issuing {
@@ -166,21 +212,38 @@ impl TaskOverview {
         } else if state.certificates.is_issuing_due() {
             self.wait("the issuing CA's certificate is due for renewal".to_owned(), issuing.clone(), Some(CONTINUE));
         }
-        if let Some(desk) = desk.filter(|_| is_issuing && roster.hubs().is_empty()) {
+
+        // Remind the issuing CA of its service until the first hub has joined.
+        if let Some(desk) = desk
+            && is_issuing
+            && roster.hubs().is_empty()
+        {
             let what =
                 format!("hubs will renew their certificates at {desk}: start the issuing service, unless it runs");
-            self.wait(what, issuing.clone(), Some("systemctl enable --now cresset-desk"));
+            self.wait(what, issuing, Some("systemctl enable --now cresset-desk"));
         }
+
+        self.add_hub_certificate_tasks(workdir, state);
+    }
+
+    /// Adds a task for each hub that needs a certificate, and warns the issuing CA of those whose request it lacks.
+    fn add_hub_certificate_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
+        let roster = state.roster();
+        let is_issuing = workdir.role == ISSUING;
+        let has_desk = roster.extensions().desk().is_some();
+
         for hub in roster.active_hubs() {
             let domain = &hub.domain;
-            let is_known = state.certificates.of_hub(hub).is_some();
+            let has_certificate = state.certificates.of_hub(hub).is_some();
             // Others do not see what the issuing service has issued, nor what a welcome file contains.
-            let may_be_done = !is_issuing && (desk.is_some() || !is_known && state.pending.welcomed.contains(&hub.id));
+            let has_only_welcome = !has_certificate && state.pending.welcomed.contains(&hub.id);
+            let may_be_done = !is_issuing && (has_desk || has_only_welcome);
+
             if state.due_key(hub).is_some() && !may_be_done {
-                let doubt = if is_issuing { "" } else { ", unless the issuing CA has issued it since" };
-                self.wait(format!("{domain}: needs a certificate{doubt}"), issuing.clone(), Some(CONTINUE));
-            } else if is_issuing && !is_known {
-                let remedy = if desk.is_some() { ", or let it run `cresset enrol finish --desk`" } else { "" };
+                let caveat = if is_issuing { "" } else { ", unless the issuing CA has issued it since" };
+                self.wait(format!("{domain}: needs a certificate{caveat}"), vec![ISSUING.to_owned()], Some(CONTINUE));
+            } else if is_issuing && !has_certificate {
+                let remedy = if has_desk { ", or let it run `cresset enrol finish --desk`" } else { "" };
                 self.warnings.push(format!(
                     "{domain} has no certificate, and its request is missing: pass that or an officer's packet{remedy}"
                 ));

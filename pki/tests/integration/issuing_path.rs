@@ -260,7 +260,10 @@ impl World {
         let mut admitted = BTreeSet::new();
         let ready = (0..self.applicants.len()).rfind(|hub| self.is_ready(*hub));
         for _ in 0..1 + self.below(5) / 4 {
-            let hub = ready.filter(|_| !self.one_in(4)).unwrap_or_else(|| self.recent());
+            let hub = match ready {
+                Some(hub) if !self.one_in(4) => hub,
+                _ => self.recent(),
+            };
             arguments += &format!(" --request request-{hub}");
             agrees &= self.applicants[hub].is_sound && admitted.insert(hub);
             agrees &= members.insert(hub, ModelHubStatus::Active).is_none();
@@ -315,7 +318,10 @@ impl World {
         // Mostly sign the draft that another officer has signed; otherwise no draft would reach a quorum.
         let begun = self.journals.iter().find_map(|journal| journal.get(&(self.chain.len() + 1))).copied();
         let other = self.drafts.len() - 1 - self.below(self.drafts.len().min(2));
-        let number = begun.filter(|_| !self.one_in(6)).unwrap_or(other);
+        let number = match begun {
+            Some(number) if !self.one_in(6) => number,
+            _ => other,
+        };
         let officer = self.below(OFFICERS.len());
         let file = format!("signature-{}", self.signatures.len());
         if self.one_in(8) {
@@ -374,7 +380,10 @@ impl World {
     /// Somebody asks for a certificate, now and then with an older chain.
     fn issue(&mut self) {
         let listed = self.members().into_keys().next_back();
-        let hub = listed.filter(|_| self.one_in(2)).unwrap_or_else(|| self.below(self.applicants.len()));
+        let hub = match listed {
+            Some(hub) if self.one_in(2) => hub,
+            _ => self.below(self.applicants.len()),
+        };
         let version = if self.one_in(5) { self.below(self.chain.len() + 1) } else { self.chain.len() };
         let members =
             version.checked_sub(1).map_or_else(Members::new, |at| self.drafts[self.chain[at]].members.clone());
