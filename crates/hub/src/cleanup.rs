@@ -10,7 +10,7 @@ use cresset_provenance::queues::Queue;
 use crate::catalog::{Change, ChangeKind, CurrentVersion, Follower};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::hold::{self, HoldError};
+use crate::publish::hold::queue::{self, HoldError};
 use crate::review::{self, ReviewQueueCase};
 
 pub(crate) async fn run(publisher: Arc<Publisher>) {
@@ -42,12 +42,12 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
 
 /// Cancels every held publish that contains an erased version.
 fn cancel_held_publishes(publisher: &Publisher, erased: &[&ObjectRecord]) -> Result<(), ServiceError> {
-    for (number, held) in hold::list(publisher)? {
+    for (number, held) in queue::list(publisher)? {
         if !held.objects.iter().any(|object| is_own_version_erased(publisher, erased, object)) {
             continue;
         }
 
-        match hold::undo(publisher, number) {
+        match queue::undo(publisher, number) {
             Ok(_) => {
                 tracing::warn!(number = number.0, "cancelled a held publish because one of its objects was destroyed")
             }

@@ -15,7 +15,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::catalog::{Catalog, history};
-use crate::publish::backfill::HistoryCandidate;
+use crate::publish::plan::backfill::HistoryCandidate;
 
 /// Selects the versions that one grant covers.
 pub(super) struct Selector<'a> {

@@ -23,7 +23,7 @@ use crate::membership::MembershipSnapshot;
 use crate::membership::history::HistoryRequest;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::backfill::plan_history;
+use crate::publish::plan::backfill::plan_history;
 use crate::publish::{self, ExecutionOutcome, Publisher};
 
 /// Changes per page. Its leaves take a small part of the log writer's queue, so that live publishes still fit.

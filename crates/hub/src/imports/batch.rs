@@ -15,7 +15,7 @@ use crate::catalog::ownership::ImportRecord;
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
-use crate::publish::imported::{self, ForeignView, ImportOutcome, ImportRejection, ImportSource, includes};
+use crate::publish::plan::imported::{self, ForeignView, ImportOutcome, ImportRejection, ImportSource, includes};
 use crate::publish::{self, ExecutionOutcome, PlannedPublish, PublishError, SubmittedPublish};
 use crate::sightings;
 use crate::withdrawal::Class;

@@ -27,7 +27,7 @@ use crate::parallel;
 use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
 use crate::withdrawal::{Class, Withdrawals};
 
-pub use crate::publish::imported::{ImportOutcome, ImportSource};
+pub use crate::publish::plan::imported::{ImportOutcome, ImportSource};
 
 /// Objects per batch. Each keeps several copies of a proof of about 6 kB in memory.
 const BATCH_OBJECTS: usize = 1_024;

@@ -23,7 +23,7 @@ use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::{ownership, superseded};
 use crate::policy::principal_of;
-use crate::publish::redaction::has_value;
+use crate::publish::erasure::redaction::has_value;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::{sightings, withdrawal};

@@ -19,7 +19,7 @@ use super::keys::{AudienceKeys, active_hub_ids, find_own_key, find_stanza_roster
 use super::payload::{parse_contact_card, verify_payload};
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
-use crate::publish::redaction::{RedactedView, has_value};
+use crate::publish::erasure::redaction::{RedactedView, has_value};
 use crate::withdrawal;
 
 /// Decrypts and verifies an envelope. A fetched body must match its header even if it is not decrypted, because it

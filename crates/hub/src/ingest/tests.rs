@@ -79,7 +79,7 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
     let bulk: Vec<ReceivedEnvelope> = (1..=3).map(|index| published(ingest, index, "Feed")).collect();
     let duplicate = copy(ingest, &bulk[1]);
     let erased = bulk[2].digest();
-    let opened = slice::DecryptedSlice::open(ingest, bulk);
+    let opened = receive::DecryptedSlice::open(ingest, bulk);
 
     assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), IngestOutcome::Admitted);
     assert_eq!(take(ingest, duplicate).unwrap(), IngestOutcome::Admitted);
@@ -190,7 +190,7 @@ async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
     let opened =
-        slice::DecryptedSlice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
+        receive::DecryptedSlice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
     ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
     let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [IngestOutcome::Refused, IngestOutcome::Admitted]);
@@ -198,7 +198,7 @@ async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
 
 fn admit_and_commit(
     ingest: &IngestService,
-    decrypted: slice::DecryptedSlice<'_>,
+    decrypted: receive::DecryptedSlice<'_>,
 ) -> Vec<Result<IngestOutcome, ReceiveError>> {
     let mut batch = IngestBatch::new(ingest);
     let results = decrypted.decide_admission(&mut batch);

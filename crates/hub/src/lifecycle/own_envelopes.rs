@@ -255,7 +255,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_second_attempt_schedules_the_leaves_that_the_first_one_fetched() {
         let hub = TestHub::start(|_| ()).await;
-        let lifecycle = &hub.lifecycle;
+        let lifecycle = &hub.services.lifecycle;
 
         mark_recovery_start(lifecycle, TreeSize(3)).unwrap();
         assert!(pull::is_wanted(lifecycle).unwrap(), "a restart must finish the recovery");

@@ -16,7 +16,7 @@ use super::LifecycleService;
 use crate::catalog::stored_view;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
-use crate::publish::imported::{self, ForeignView};
+use crate::publish::plan::imported::{self, ForeignView};
 use crate::publish::{self, ExecutionOutcome, InputError, InputErrorKind, PlannedPublish, PublishError};
 
 const GATE_PERIOD: Duration = Duration::from_secs(1);
@@ -80,7 +80,7 @@ fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), Rep
         return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &parameters);
     }
 
-    let object = publish::stored::stored_object(&lifecycle.publisher, &view, &original);
+    let object = publish::versions::stored::stored_object(&lifecycle.publisher, &view, &original);
     let mut object = object.ok_or_else(|| RepublishError::Permanent("the object is not complete".to_owned()))?;
     let was_kept_at_home = original.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::{Store, StoreError};
 
 use crate::catalog::Change;
-use crate::publish::behind::HubsBehind;
+use crate::publish::supersede::outdated_hubs::HubsBehind;
 use crate::publish::{PublishError, Publisher};
 
 /// Names of the rows: this prefix, the hub, a slash and the object's UUID.

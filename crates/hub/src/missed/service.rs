@@ -13,7 +13,8 @@ use crate::catalog::{Cursor, Follower};
 use crate::error::ServiceError;
 use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
-use crate::publish::{PublishError, Publisher, resend};
+use crate::publish::revise::resend;
+use crate::publish::{PublishError, Publisher};
 
 /// Objects per step. Their leaves take a small part of the log writer's queue, so that live publishes still fit.
 const STEP_OBJECTS: usize = 128;

@@ -1,74 +1,31 @@
 //! Publishing: a document is parsed into units, policy plans who gets which, and each per-recipient view is encrypted and logged.
 //!
-//! Start reading at `dispatch.rs`, which lists the steps and what each of them refuses.
+//! A document enters through `api`. `release` then takes it through `intake`, `plan`, and either `hold` or `supersede`
+//! and `commit`. `revise` starts the same way from a stored object.
+//!
+//! Start reading at `release/dispatch.rs`, which lists the steps and what each of them refuses.
 
-mod affected;
-mod again;
-pub mod approvals;
-mod attachment;
-pub(crate) mod backfill;
-pub(crate) mod behind;
+pub(crate) mod api;
 mod class_index;
+pub(crate) mod commit;
 pub(crate) mod derived;
-mod destroy_by;
-mod dispatch;
 mod document;
-mod drafts;
-pub mod embargo;
-pub(crate) mod eraser;
+pub(crate) mod erasure;
 mod error;
-pub mod feed;
-pub mod file;
-mod follow_up;
-mod forecast;
-mod gateways;
-pub mod history;
 pub mod hold;
-mod holders;
-pub mod imported;
-mod input_leaves;
 pub mod intake;
 mod limits;
-mod logged_owner;
-mod make;
-mod marks;
-mod matchable;
-mod minted;
-pub(crate) mod narrowing;
-mod next_version;
-mod numbering;
-mod obstacle;
-mod owners;
-pub(crate) mod patches;
-mod pipeline;
-mod planning;
-mod prepare;
+mod locks;
+pub(crate) mod plan;
 pub mod queued;
-mod reading;
 pub(crate) mod rebuild;
-pub(crate) mod redaction;
-mod redelivery;
-mod related;
-mod repeat;
-pub mod report;
-pub(crate) mod republish;
+pub(crate) mod release;
 pub mod request;
-pub(crate) mod requeue;
-pub(crate) mod resend;
-mod respelled;
 pub mod response;
-pub(crate) mod restriction;
-pub(crate) mod returning;
 pub(crate) mod revise;
-mod rounds;
 pub(crate) mod secrets;
-mod still_held;
-pub(crate) mod stored;
-pub mod submit;
-mod supersede;
-pub mod unconfirmed;
-mod under_way;
-mod view_source;
+pub(crate) mod supersede;
+pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -102,21 +59,26 @@ use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
-pub use self::planning::{plan, plan_as_marked, recipients};
-pub use self::reading::{read_one, read_with_warnings};
-pub(crate) use again::write_down;
-pub use again::{ApprovedPlan, plan_again};
+pub use self::intake::parsing::{read_one, read_with_warnings};
+pub use self::plan::planner::{plan, plan_as_marked, recipients};
+pub use api::{feed, file, submit};
+pub use self::plan::{approvals, imported};
+pub use hold::embargo;
+pub use release::{report, unconfirmed};
+pub use versions::history;
+pub use api::drafts::DraftBase;
+pub use api::gateways::KnownVersion;
+pub use api::owners::OwnershipClaim;
+pub use commit::execute::execute;
+pub(crate) use commit::prepare::{check_quality, check_second_person};
 pub use derived::may_quote;
 pub use document::PublishDocument;
-pub use drafts::DraftBase;
 pub use error::{InputError, InputErrorKind, PublishError};
-pub use gateways::KnownVersion;
-pub use owners::OwnershipClaim;
-pub(crate) use prepare::{check_quality, check_second_person};
-pub use republish::MarkingAnswers;
-pub(crate) use restriction::preview;
-pub use rounds::execute;
-pub use under_way::{ObjectLockGuard, ObjectLocks};
+pub use locks::{ObjectLockGuard, ObjectLocks};
+pub(crate) use plan::saved_plan::write_down;
+pub use plan::saved_plan::{ApprovedPlan, plan_again};
+pub use revise::republish::MarkingAnswers;
+pub(crate) use supersede::restriction::preview;
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
 pub(crate) struct ForeignView {
@@ -213,7 +175,7 @@ pub struct Publisher {
     /// Held from the comparison of an edition with the last one until its release.
     pub(crate) editions: tokio::sync::Mutex<()>,
     /// Caches and progress for propagating markings between STIX documents.
-    pub(crate) related: related::PropagationState,
+    pub(crate) related: intake::related::PropagationState,
 }
 
 impl Publisher {

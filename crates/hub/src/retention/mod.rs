@@ -18,8 +18,9 @@ use cresset_provenance::objects::ObjectRecord;
 use crate::catalog::ownership::own_versions;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::eraser::UnitEdit;
-use crate::publish::{Publisher, revise};
+use crate::publish::Publisher;
+use crate::publish::erasure::eraser::UnitEdit;
+use crate::publish::revise::revision;
 use crate::review::{self, ReviewQueueCase};
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withdrawals};
 
@@ -208,7 +209,7 @@ impl RetentionService {
 
     /// Publishes a new version without the expired units. Returns false if that is refused for good.
     fn republish_unexpired_units(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
-        let revision = revise::prepare(&self.publisher, uuid, |_, unit| match unit.marking.destroy_by {
+        let revision = revision::prepare(&self.publisher, uuid, |_, unit| match unit.marking.destroy_by {
             Some(time) if time <= now => UnitEdit::Remove,
             _ => UnitEdit::Keep,
         });

@@ -24,7 +24,7 @@ use crate::catalog::SearchTerm;
 use crate::error::{ErrorKind, ServiceError};
 use crate::log::is_kept;
 use crate::order::PublishParameters;
-use crate::publish::history::PublishedVersion;
+use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{self, ExecutionOutcome};
 
 const PERIOD: Duration = Duration::from_secs(10);

@@ -11,8 +11,8 @@ use serde_json::json;
 use super::exchange::{RecentAudiences, tell};
 use super::*;
 use crate::access::AccountId;
-use crate::publish::history::PublishedVersion;
 use crate::publish::request::PublishQuery;
+use crate::publish::versions::history::PublishedVersion;
 use crate::startup::fixture::TestHub;
 
 const EVENT: ObjectUuid = ObjectUuid([7; 16]);

@@ -19,7 +19,7 @@ use crate::catalog::VERSION_STEP;
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::order::PublishParameters;
-use crate::publish::history::PublishedVersion;
+use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
 use crate::suppression::SubjectValueMatcher;
 

@@ -16,7 +16,7 @@ use crate::log::LocalLog;
 use crate::log::audiences;
 use crate::missed::MissedUpdateService;
 use crate::policy;
-use crate::publish::{embargo, hold};
+use crate::publish::hold::{embargo, queue};
 use crate::retention::RetentionService;
 use crate::sightings;
 use crate::sites::SiteDeclarationService;
@@ -35,7 +35,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     let relay_bytes = config.storage.relay_bytes;
     tasks.restarting("housekeeping", bind_task(log, move |log| run_housekeeping(log, relay_bytes)));
     tasks.restarting("policy", bind_task(policy, move |policy| policy::run(policy, peers.clone())));
-    tasks.restarting("holds", bind_task(publisher, hold::run));
+    tasks.restarting("holds", bind_task(publisher, queue::run));
 
     // Taking objects back, and destroying them.
     tasks.restarting("withdrawals", bind_task(sync, withdrawals::follow));
@@ -50,7 +50,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.restarting("derived objects", bind_task(withdrawals, withdrawal::withdraw_derived));
 
     // Publishing without a request.
-    tasks.restarting("related objects", bind_task(publisher, crate::publish::republish::run));
+    tasks.restarting("related objects", bind_task(publisher, crate::publish::revise::republish::run));
     tasks.restarting("embargoes", bind_task(publisher, embargo::run));
     tasks.restarting("sightings", bind_task(sightings, sightings::run));
     tasks.restarting("declared sites", bind_task(&services.sites, SiteDeclarationService::follow));

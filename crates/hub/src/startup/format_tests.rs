@@ -22,7 +22,7 @@ use crate::access::{
     AccessService, AccountId, CarriedMarkings, DefaultPap, OutputTarget, Principal, Query, Reader, SearchTerm,
 };
 use crate::ingest::IngestOutcome;
-use crate::publish::hold;
+use crate::publish::hold::queue;
 use crate::publish::request::PublishQuery;
 use bulletin::{Bulletin, MEDIA_TYPE};
 
@@ -54,8 +54,8 @@ async fn publish(hub: &TestHub, document: &Value) {
     let query = PublishQuery { media_type: Some(MEDIA_TYPE.to_owned()), hold_s: Some(60), ..PublishQuery::default() };
     publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
     hub.pass(60);
-    cresset_tasks::block_in_place(|| hold::pass(publisher)).unwrap();
-    let held = hold::list(publisher).unwrap();
+    cresset_tasks::block_in_place(|| queue::pass(publisher)).unwrap();
+    let held = queue::list(publisher).unwrap();
     assert!(held.is_empty(), "{held:?}");
 }
 

@@ -31,7 +31,7 @@ use crate::config::HubConfig;
 use crate::ingest;
 use crate::lifecycle::{current_log, succession};
 use crate::policy;
-use crate::publish::hold;
+use crate::publish::hold::queue;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key};
@@ -77,7 +77,7 @@ impl HubServices {
         let was_restored =
             replay::attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
         if was_restored {
-            hold::stop_restored(&store)?;
+            queue::stop_restored(&store)?;
             // The journal may have restored blocks and revocations.
             credentials = HubCredentials::read(data_dir, &*keys, &dependencies.clock)?;
         }

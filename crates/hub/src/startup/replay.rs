@@ -11,7 +11,7 @@ use super::services::HubServices;
 use crate::config::HubConfig;
 use crate::lifecycle::rebuild;
 use crate::log::erasures;
-use crate::publish::hold;
+use crate::publish::hold::queue;
 use crate::state::data_dir::DataDir;
 use crate::state::folder::StateDirectory;
 use crate::state::journal::Journal;
@@ -54,13 +54,13 @@ pub(super) fn stop_holds_after_restore(
     config: &HubConfig,
 ) -> Result<(), StartError> {
     let HubServices { store, log, .. } = services;
-    store.after_restore(&config.erase_dir(), || hold::stop_restored(store))?;
+    store.after_restore(&config.erase_dir(), || queue::stop_restored(store))?;
 
     // PostgreSQL is restored with its own tools, so the hub has to detect that.
     let Some(detector) = RestoreDetector::of(&services.backend, config) else { return Ok(()) };
     if detector.is_restored()? {
         tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
-        hold::stop_restored(store)?;
+        queue::stop_restored(store)?;
     }
 
     detector.raise(log.now())?;

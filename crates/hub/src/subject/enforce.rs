@@ -11,7 +11,7 @@ use super::received::{CopyErasureOutcome, ErasureTrigger};
 use crate::catalog::ownership::is_redacted_here;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::returning::OUTDATED;
+use crate::publish::plan::suppressed::OUTDATED;
 use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 /// How often work that failed, or that a legal hold keeps waiting, is tried again.

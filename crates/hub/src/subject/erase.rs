@@ -12,9 +12,9 @@ use super::{
     SubjectEraseRequest, SubjectValueMatcher,
 };
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::eraser::{ErasureMethod, ValueEraser};
+use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser};
 use crate::publish::response::PublishedObject;
-use crate::publish::revise::{self, RevisedDocument};
+use crate::publish::revise::revision::{self, RevisedDocument};
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest};
 
 const REPLACEMENT_BYTES_MAX: usize = 2_048;
@@ -269,7 +269,7 @@ impl DataSubjectService {
         // The view may be large, and the revision loads the object again.
         drop(view);
 
-        let revised = revise::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
+        let revised = revision::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
         if needle.is_in_document(&revised.document) {
             return Err(ServiceError::usage("the value is in a part of the object that this hub cannot edit"));
         }

@@ -14,7 +14,7 @@ use super::{
 use crate::access::{AccessAction, AccessRecord};
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
-use crate::publish::history::ReleaseRecord;
+use crate::publish::versions::history::ReleaseRecord;
 
 /// A step ends after this time, so that the caller can show progress and stop.
 const STEP_TIME: Duration = Duration::from_secs(2);

@@ -8,8 +8,10 @@ use cresset_provenance::queues::Queue;
 use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
-use crate::publish::eraser::{ErasureMethod, ValueEraser, is_about};
-use crate::publish::{Publisher, hold, requeue, revise};
+use crate::publish::Publisher;
+use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, is_about};
+use crate::publish::hold::queue;
+use crate::publish::revise::{requeue, revision};
 use crate::review::{self, ReviewQueueCase};
 use crate::sightings::{self, SightingReporter};
 
@@ -35,7 +37,7 @@ fn search_held_publishes(
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
     let store = &*publisher.store;
-    for (number, held) in hold::list(publisher)? {
+    for (number, held) in queue::list(publisher)? {
         if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
             continue;
         }
@@ -43,7 +45,7 @@ fn search_held_publishes(
         // An approved publish cannot be redacted and requeued, because the approval covers the exact document.
         let can_requeue = held.refused.is_none() && held.approvers.is_empty();
         let mut rest = None;
-        if let Some((plan, document)) = hold::planned(publisher, number)?
+        if let Some((plan, document)) = queue::planned(publisher, number)?
             && can_requeue
         {
             rest = rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|redacted| (plan, redacted));
@@ -55,7 +57,7 @@ fn search_held_publishes(
             if let Some((plan, redacted)) = rest {
                 requeue::hold(publisher, &held, &plan, redacted)?;
             }
-            hold::undo(publisher, number)?;
+            queue::undo(publisher, number)?;
         }
     }
     Ok(())
@@ -152,7 +154,7 @@ fn redact_object(
 
     for method in [ErasureMethod::Blank, ErasureMethod::Remove] {
         let eraser = ValueEraser::new(schema, &object.units, needle, method);
-        if let Ok(text) = revise::draft(publisher, object.clone(), |_, unit| eraser.edit(unit))
+        if let Ok(text) = revision::draft(publisher, object.clone(), |_, unit| eraser.edit(unit))
             && !needle.is_in_document(&text)
         {
             return Some(text);

@@ -435,7 +435,7 @@ async fn a_stricter_label_is_obeyed_although_its_version_is_refused() {
     let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
     erase(owner, NAME);
     refusal(owner, "misp", &event(1_780_000_100, "tlp:green", NAME)).await;
-    assert!(owner.log.store.cursors.cursor_names(crate::publish::returning::OUTDATED).unwrap().is_empty());
+    assert!(owner.log.store.cursors.cursor_names(crate::publish::plan::suppressed::OUTDATED).unwrap().is_empty());
     assert!(served(owner, &uuid).contains("kept"));
     refusal(owner, "misp", &event(1_780_000_200, "tlp:red", NAME)).await;
     until(|| served(owner, &uuid).is_empty()).await;

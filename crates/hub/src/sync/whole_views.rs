@@ -8,7 +8,8 @@ use cresset_provenance::objects::ObjectRef;
 
 use crate::log::erasures::version_at;
 use crate::log::relay::owns;
-use crate::publish::{PublishError, Publisher, patches};
+use crate::publish::commit::patches;
+use crate::publish::{PublishError, Publisher};
 use crate::withdrawal;
 
 /// Serves other hubs for as long as the node runs.

@@ -47,8 +47,8 @@ use crate::log::erasures::version_at;
 use crate::log::is_kept;
 use crate::log::records::record;
 use crate::log::supersession::withdrawal_key;
-use crate::publish::history::no_record;
-use crate::publish::hold;
+use crate::publish::hold::queue;
+use crate::publish::versions::history::no_record;
 
 pub(super) const LEAVES_PER_APPEND: usize = 512;
 /// Retry while the writer's queue is full, as in a bulk import, which is when a withdrawal is likely to be needed.
@@ -189,7 +189,7 @@ impl Withdrawals {
         }
 
         // A publish that is still on hold would otherwise go out after the withdrawal.
-        hold::withhold(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
+        queue::withhold(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
@@ -428,7 +428,7 @@ impl Withdrawals {
             return Ok(ServiceError::usage(message).hint("ask that hub; `cresset contacts` shows whom to call"));
         }
 
-        let holds = hold::list(&self.publisher)?;
+        let holds = queue::list(&self.publisher)?;
         Ok(match holds.iter().find(|(_, held)| held.objects.iter().any(|(held, _)| held == uuid)) {
             Some((number, _)) => ServiceError::usage(format!("object {id} is on hold and has not been sent"))
                 .hint(format!("cancel it with `cresset publish undo {}`", number.0)),

@@ -11,7 +11,7 @@ use super::order::LEAVES_PER_APPEND;
 use crate::catalog::superseded::{DeliveredSuccessor, SupersededScope};
 use crate::error::ServiceError;
 use crate::log::supersession;
-use crate::publish::restriction::{leaves_for, remember_again, unlogged_views};
+use crate::publish::supersede::restriction::{leaves_for, remember_again, unlogged_views};
 use crate::review::{self, ReviewQueueCase};
 
 /// The pause while the local log is being recovered, or cannot be signed.

@@ -390,6 +390,6 @@ async fn a_publish_on_hold_is_cancelled_or_else_stopped_with_a_reason() {
         hub.services.publisher.publish(Some(1_001), document, query).await.unwrap();
     }
     withdraw(&hub.services, 1, Class::Error);
-    let held = crate::publish::hold::list(&hub.services.publisher).unwrap();
+    let held = crate::publish::hold::queue::list(&hub.services.publisher).unwrap();
     assert!(matches!(held.as_slice(), [(_, batch)] if batch.objects.len() == 2 && batch.refused.is_some()), "{held:?}");
 }

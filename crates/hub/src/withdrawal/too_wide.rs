@@ -14,8 +14,8 @@ use crate::catalog::ownership::release_table;
 use crate::catalog::views::{ReleasedView, in_planned_order};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
-use crate::publish::narrowing;
-use crate::publish::unconfirmed::UnconfirmedWithdrawal;
+use crate::publish::release::unconfirmed::UnconfirmedWithdrawal;
+use crate::publish::versions::narrowing;
 
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/stricter-feed";

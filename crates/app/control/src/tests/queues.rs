@@ -7,7 +7,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::{Lane, PublishQuery};
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
-use cresset_hub::review::not_taken::NotAcceptedReason;
+use cresset_hub::review::not_accepted::NotAcceptedReason;
 use cresset_hub::review::{self, CASES_PER_LOG_MAX, ReceivedCase, ReviewQueueCase};
 use cresset_hub::startup::fixture::stored_view_of;
 use cresset_policy::plan::file::PlanFile;

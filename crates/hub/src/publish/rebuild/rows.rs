@@ -11,12 +11,13 @@ use super::pending;
 use super::release::LoggedRelease;
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
-use crate::publish::intake::feed_key;
-use crate::publish::make::publish_key;
-use crate::publish::numbering::{numbered, numbered_key};
-use crate::publish::stored::stored_object;
-use crate::publish::supersede::notice_key;
-use crate::publish::{Publisher, input_leaves, logged_owner};
+use crate::publish::Publisher;
+use crate::publish::commit::leaves::publish_key;
+use crate::publish::commit::{input_leaves, logged_owner};
+use crate::publish::intake::normalise::feed_key;
+use crate::publish::intake::numbering::{numbered, numbered_key};
+use crate::publish::supersede::notices::notice_key;
+use crate::publish::versions::stored::stored_object;
 
 pub(super) fn restore(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };

@@ -7,9 +7,9 @@ use cresset_provenance::queues::Queue;
 
 use super::canaries::{has, stored};
 use super::documents::{Document, format_names};
+use crate::publish::api::submit::{PublishMode, ReleaseRequest};
 use crate::publish::read_with_warnings;
 use crate::publish::response::PublishedObject;
-use crate::publish::submit::{PublishMode, ReleaseRequest};
 use crate::review::{self, ReviewQueueCase, ReviewerAnswer};
 use crate::startup::fixture::{TestHub, replicate};
 

@@ -5,7 +5,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use crate::order::PublishParameters;
-use crate::publish::file;
+use crate::publish::api::file;
 use crate::publish::request::{Lane, PublishQuery};
 use crate::startup::fixture::TestHub;
 

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use super::{event, id, is_served, replicate, two_hubs, withdraw};
 use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal, Reader};
 use crate::error::ServiceError;
-use crate::publish::hold;
+use crate::publish::api::submit::{PublishMode, ReleaseRequest};
+use crate::publish::hold::queue;
 use crate::publish::response::PublishResponse;
-use crate::publish::submit::{PublishMode, ReleaseRequest};
 use crate::review;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
@@ -195,8 +195,8 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     withdraw(at, 1, Class::Error);
 
     hub.pass(600);
-    block_in_place(|| hold::pass(&at.publisher)).unwrap();
-    let held = hold::list(&at.publisher).unwrap();
+    block_in_place(|| queue::pass(&at.publisher)).unwrap();
+    let held = queue::list(&at.publisher).unwrap();
     assert!(
         matches!(held.as_slice(), [(_, one)] if one.refused.as_ref().unwrap().contains("was withdrawn")),
         "{held:?}"
@@ -231,7 +231,7 @@ async fn a_correction_that_overtakes_a_publish_on_hold_inherits_its_inputs() {
     share(at, 11, GREEN, None, &[1]).await;
     send(at, labelled(11, 200, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 600 })).await.unwrap();
     hub.pass(600);
-    block_in_place(|| hold::pass(&at.publisher)).unwrap();
+    block_in_place(|| queue::pass(&at.publisher)).unwrap();
     assert_eq!((inputs(at, 10), inputs(at, 11)), (vec![1], vec![2]));
 
     withdraw(at, 1, Class::Error);

@@ -13,7 +13,7 @@ use crate::catalog::ownership::{Claimant, Owner};
 use crate::ingest::{ArrivalRoute, take};
 use crate::lifecycle::rebuild;
 use crate::log::{opening_journal, outbox, rebuild_queue};
-use crate::publish::history::PublishedVersion;
+use crate::publish::versions::history::PublishedVersion;
 use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, until_signed};
 use crate::subject::{RemainderAction, SubjectEraseRequest};

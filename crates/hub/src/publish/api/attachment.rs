@@ -1,0 +1,211 @@
+//! Publishes attachment manifests. Normal intake rejects them, so that only a caller that has hashed the content can publish one.
+//!
+//! Every call blocks.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
+use cresset_policy::{Obligation, ReleaseAudit};
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid};
+use cresset_protocol::limits::HUBS_MAX;
+use cresset_protocol::log::private::ReleaseShare;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::submit;
+use crate::catalog::history;
+use crate::catalog::manifests::ManifestCatalog;
+use crate::catalog::ownership::own_versions;
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::publish::hold::queue;
+use crate::publish::plan::suppressed;
+use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
+use crate::publish::release::report::{hold_answer, planned_answer};
+use crate::publish::request::PublishQuery;
+use crate::publish::response::PublishResponse;
+use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person, derived};
+
+/// Maximum distance in the log from a RELEASE entry to its per-recipient views: each hub has at most one view and one key grant.
+const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
+
+impl Publisher {
+    /// The stored manifests.
+    pub fn manifests(&self) -> ManifestCatalog {
+        ManifestCatalog(self.catalog.clone())
+    }
+
+    /// Plans a manifest, and includes the plan file if `plan_out` is set. Except in a dry run, fails if the release would fail or
+    /// no hub could fetch the content. With `plan_out`, a missing second approval is not an error.
+    pub fn plan_manifest(
+        &self,
+        user: Option<u32>,
+        document: &[u8],
+        query: &PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let parameters = self.manifest_order(query)?;
+        let planned = self.plan_one(user, document, &parameters)?;
+        if !query.dry_run {
+            self.check_release(&planned, query, query.plan_out)?;
+        }
+
+        let mut object = planned_answer(self, &planned);
+        object.warnings.extend(keyless(&planned));
+        let plan = if query.plan_out { Some(submit::write_down(self, &[planned], &parameters)?) } else { None };
+        Ok(PublishResponse { objects: vec![object], plan, hold: None })
+    }
+
+    /// Releases a manifest or puts it on hold, according to `plan` or else `query`. Calls `prepare` once all checks pass.
+    /// Idempotent.
+    pub fn release_manifest(
+        &self,
+        user: Option<u32>,
+        document: Vec<u8>,
+        query: &PublishQuery,
+        plan: Option<&[u8]>,
+        prepare: impl FnOnce() -> Result<(), ServiceError>,
+    ) -> Result<PublishResponse, ServiceError> {
+        let parameters = self.manifest_order(query)?;
+        let planned = self.plan_one(user, &document, &parameters)?;
+
+        // A repeated request gets the hold that the first one created.
+        for (number, held) in queue::list(self)? {
+            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
+                let objects = vec![planned_answer(self, &planned)];
+                return Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
+            }
+        }
+
+        self.check_release(&planned, query, plan.is_some())?;
+        let mode = match plan {
+            Some(file) => PublishMode::Plan(Box::new(self.approved(user, file)?)),
+            None => PublishMode::Order(parameters),
+        };
+        prepare()?;
+
+        let native = document.into();
+        let request =
+            ReleaseRequest { native, terms: mode, publisher: user, hold_s: query.hold_s, keep_at_home: false };
+        let mut response = dispatch::release(self, &request)?;
+        for object in &mut response.objects {
+            object.warnings.extend(keyless(&planned));
+        }
+        Ok(response)
+    }
+
+    /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
+    pub fn key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let mut holders = BTreeSet::new();
+        for record in own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
+            holders.extend(self.release_of(record)?.iter().flat_map(given_key));
+            for release in history::releases(&self.store, record)? {
+                holders.extend(self.release_of(&release)?.iter().flat_map(given_key));
+            }
+        }
+        Ok(holders)
+    }
+
+    /// Finds a copy's decision table. Searches backwards, as a recovered copy is stored at a view after its RELEASE leaf.
+    fn release_of(&self, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
+        let logs = &self.store.logs;
+        let object = &record.object;
+        for index in (object.index.0.saturating_sub(VIEW_DISTANCE_MAX)..=object.index.0).rev().map(LeafIndex) {
+            let share = logs.opening(&object.log, index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+            if share.is_some_and(|share| (share.uuid, share.version) == (object.uuid, object.version)) {
+                let audit = logs.audit_part(&object.log, index)?;
+                return Ok(audit.and_then(|part| ReleaseAudit::from_bytes(&part.audit).ok()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn manifest_order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
+        let parameters = self.order(query)?;
+        let pinned =
+            parameters.derived_from.as_deref().map(|inputs| derived::pin(&self.catalog, inputs)).transpose()?;
+        let media_type = Some(ATTACHMENT_MEDIA_TYPE.to_owned());
+        Ok(PublishParameters { media_type, derived_from: pinned.map(Box::new), ..parameters })
+    }
+
+    fn plan_one(
+        &self,
+        user: Option<u32>,
+        document: &[u8],
+        parameters: &PublishParameters,
+    ) -> Result<PlannedPublish, ServiceError> {
+        let mut plans = crate::publish::plan(self, document, parameters)?;
+        suppressed::screen(self, &mut plans, user)?;
+        let planned = plans.pop().ok_or_else(|| ServiceError::internal("the manifest holds no object"))?;
+        suppressed::check(&planned)?;
+        Ok(planned)
+    }
+
+    /// Fails unless an attachment's manifest can be released now, and at least one hub would get the key of its
+    /// content.
+    fn check_release(
+        &self,
+        planned: &PlannedPublish,
+        query: &PublishQuery,
+        has_saved_plan: bool,
+    ) -> Result<(), ServiceError> {
+        self.check_may_publish()?;
+        self.log.may_log_release().map_err(PublishError::Halted)?;
+        if let Some(seconds) = query.hold_s {
+            dispatch::check_hold_time(seconds)?;
+        }
+
+        // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
+        if let Some(question) = planned.plan.unclear().first() {
+            let error =
+                ServiceError::usage(format!("the attachment would be held for review: {}", question.rule.words));
+            return Err(error.hint(
+                "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
+            ));
+        }
+
+        if planned.plan.releases_nothing() {
+            let reason =
+                planned.obstacle.as_ref().map_or("policy permits no recipient", |obstacle| obstacle.reason.as_str());
+            let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
+            return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
+        }
+
+        if given_key(&planned.plan.audit).is_empty() {
+            let cause = "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
+            return Err(
+                ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
+            );
+        }
+
+        // The approvals of a saved plan are checked when it is executed.
+        if !has_saved_plan {
+            check_second_person(self, planned)?;
+        }
+        Ok(check_quality(self, planned)?)
+    }
+}
+
+/// The hubs that receive the content key. It is a top-level field without a role, so any redaction obligation on the top-level unit
+/// withholds it, as does `strip-attribution` on any unit.
+fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
+    let mut hubs = Vec::new();
+    for (classes, recipients) in table.groups_of_recipients() {
+        let container = table.container_class().and_then(|class| classes.get(&class));
+        let is_anonymous = classes.values().any(|obligations| obligations.contains(&Obligation::StripAttribution));
+        if container.is_some_and(BTreeSet::is_empty) && !is_anonymous {
+            hubs.extend(recipients);
+        }
+    }
+    hubs
+}
+
+/// A warning about the hubs that get the manifest without the key.
+fn keyless(planned: &PlannedPublish) -> Option<String> {
+    let holders = given_key(&planned.plan.audit);
+    let hubs = planned.plan.hubs.iter().filter(|hub| hub.view.is_some() && !holders.contains(&hub.hub));
+    let countries = Vec::from_iter(hubs.map(|hub| hub.country.to_string())).join(", ");
+    if countries.is_empty() {
+        return None;
+    }
+    Some(format!("policy removes fields for {countries}: the content cannot be fetched there"))
+}

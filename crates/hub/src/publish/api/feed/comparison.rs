@@ -1,0 +1,123 @@
+//! Compares an edition with the last one, and finds the signs of a broken download.
+
+use std::collections::HashSet;
+
+use cresset_interop::feed::Edition;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use crate::catalog::CurrentVersion;
+use crate::catalog::lineage::{self, LineageSource};
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::publish::intake::normalise::feed_key;
+use crate::publish::response::FeedChange;
+
+/// The edition that the hub serves; empty for a new feed.
+#[derive(Default)]
+pub(super) struct LastEdition {
+    pub(super) record: Option<ObjectRecord>,
+    values: HashSet<ObjectUuid>,
+    label: Option<Tlp>,
+    file: Option<FileTraits>,
+}
+
+/// What the stored object does not tell about the file that it came from.
+#[derive(Clone, Copy)]
+struct FileTraits {
+    ends_mid_line: bool,
+    has_label: bool,
+}
+
+impl LastEdition {
+    /// Loads the served edition of the feed that `edition` continues. Fails for a withdrawn feed, which a scheduled
+    /// job must not bring back.
+    pub(super) fn load(service: &Publisher, edition: &Edition) -> Result<Self, ServiceError> {
+        let record = match service.catalog.current(&edition.uuid)? {
+            CurrentVersion::Live(record) => record,
+            CurrentVersion::Withdrawn(record) if is_stopped(service, &record)? => {
+                let id = edition.uuid.hyphenated();
+                return Err(ServiceError::usage(format!("the feed `{}` was withdrawn", edition.header.name))
+                    .hint(format!("to continue it, run `cresset withdrawals allow {id} --reason TEXT`")));
+            }
+            CurrentVersion::Withdrawn(_) | CurrentVersion::Absent => return Ok(Self::default()),
+        };
+
+        // Collect its values, and its label if one was stated.
+        let mut last = Self::default();
+        if let Some(view) = service.catalog.open_if_readable(&record.object)? {
+            for unit in view.units().iter() {
+                match unit.kind {
+                    UnitKind::Attribute => last.values.extend(unit.uuid),
+                    UnitKind::Container if !unit.marking.tlp_is_default && unit.marking.held.is_none() => {
+                        last.label = Some(unit.marking.tlp);
+                    }
+                    _ => {}
+                }
+            }
+        }
+
+        // A row of two flags describes the file that it came from.
+        let row = service.store.cursors.cursor(&feed_key(&edition.uuid))?.unwrap_or_default();
+        if let [ends_mid_line, has_label] = *row.as_slice() {
+            last.file = Some(FileTraits { ends_mid_line: ends_mid_line != 0, has_label: has_label != 0 });
+        }
+        Ok(Self { record: Some(record), ..last })
+    }
+
+    pub(super) fn change_to(&self, edition: &Edition) -> FeedChange {
+        let kept = self.values.intersection(&edition.values).count();
+        FeedChange {
+            name: edition.header.name.clone(),
+            added: edition.values.len() - kept,
+            dropped: self.values.len() - kept,
+            kept,
+            unchanged: false,
+        }
+    }
+
+    /// Why an edition needs confirmation. `label` is the publisher's TLP for a list without one, and `max_drop` is in per cent.
+    pub(super) fn doubt(&self, edition: &Edition, dropped: usize, label: Option<Tlp>, max_drop: u8) -> Option<String> {
+        let before = self.values.len();
+        if dropped * 100 > before * usize::from(max_drop) {
+            return Some(format!(
+                "it drops {dropped} of {before} values, more than {max_drop} %, so it may be cut off"
+            ));
+        }
+
+        if dropped > 0 && edition.header.ends_mid_line && self.file.is_some_and(|file| !file.ends_mid_line) {
+            return Some("it ends in the middle of a line, unlike the last edition, so it may be cut off".to_owned());
+        }
+
+        if edition.has_label {
+            return None;
+        }
+
+        // Without any label, other hubs would lose the feed. With a wider one, a lost footer would release it.
+        let earlier = self.label?;
+        let had_own_label = self.file.is_none_or(|file| file.has_label);
+        let is_label_lost = label.is_none_or(|label| label < earlier && had_own_label);
+        if !is_label_lost {
+            return None;
+        }
+        Some(format!(
+            "it states no label, and the last edition is {}, so check the label that you set",
+            earlier.label()
+        ))
+    }
+}
+
+/// Remembers what the next edition is compared with.
+pub(super) fn remember_file(service: &Publisher, edition: &Edition) -> Result<(), StoreError> {
+    let row = [edition.header.ends_mid_line, edition.has_label].map(u8::from);
+    service.store.cursors.set_cursor(&feed_key(&edition.uuid), &row)
+}
+
+/// Whether somebody withdrew this version, and nobody has allowed it since. A feed that only expired may continue.
+fn is_stopped(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
+    Ok(lineage::withdrawal_of(&service.store, &LineageSource::of(record))?.is_some()
+        && !service.suppressions.is_allowed(&record.object.uuid, record.object.version))
+}

@@ -1,0 +1,302 @@
+//! Publishes one edition. The command line, the HTTPS API and the connector all come through here.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
+use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::objects::ObjectRecord;
+
+use super::comparison::{LastEdition, remember_file};
+use super::replacement::renumber_if_stricter;
+use crate::catalog::ownership::release_tables;
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::policy::principal_of;
+use crate::publish::api::submit::{PublishMode, ReleaseRequest, options};
+use crate::publish::commit::redelivery;
+use crate::publish::hold::queue;
+use crate::publish::intake::normalise;
+use crate::publish::intake::normalise::ScreenedEdition;
+use crate::publish::release::report::hold_answer;
+use crate::publish::request::PublishQuery;
+use crate::publish::response::{FeedChange, PublishResponse, PublishedObject};
+use crate::publish::supersede::outdated_hubs::{given_classes, permitted_classes};
+use crate::publish::{OwnershipClaim, Publisher};
+
+/// The share of its values, in per cent, that an edition may drop without confirmation.
+const MAX_DROP_DEFAULT: u8 = 50;
+/// How many withdrawn objects the warnings about one edition name.
+const WITHDRAWN_NAMED_MAX: usize = 10;
+
+/// Who publishes an edition. Each organisation has its own feed names, and so have the operators.
+#[derive(Clone, Copy, Debug)]
+pub enum FeedPublisher {
+    /// An operator with this Unix user.
+    Operator(Option<u32>),
+    /// A connector, which shares the operators' feed names.
+    Connector,
+    /// An account of this organisation.
+    Organisation(ObjectUuid),
+}
+
+impl Publisher {
+    /// Publishes a list as the next edition of its feed. `prefix` is the saved plan or the trial policies that the
+    /// query announces.
+    pub(in crate::publish) async fn publish_edition(
+        self: &Arc<Self>,
+        sender: FeedPublisher,
+        prefix: Vec<u8>,
+        document: Vec<u8>,
+        query: PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let (user, owner) = match sender {
+            FeedPublisher::Operator(user) => (user, None),
+            FeedPublisher::Connector => (None, None),
+            FeedPublisher::Organisation(organisation) => (None, Some(organisation)),
+        };
+
+        // Compare it with the last edition, to catch a broken download. No other edition may be released in
+        // between.
+        let _editions_lock = self.editions.lock().await;
+        let (ScreenedEdition { mut edition, withdrawn }, last) =
+            self.blocking(move |service| load_editions(service, &document, owner)).await?;
+        let change = last.change_to(&edition);
+        let mut warnings = check(&edition, &last, change.dropped, &query)?;
+        if !withdrawn.is_empty() {
+            warnings.extend(self.blocking(move |service| name_withdrawn(service, sender, &withdrawn)).await?);
+        }
+
+        let document = std::mem::take(&mut edition.document);
+        let uuid = edition.uuid;
+        let is_dry_run = query.dry_run;
+        if !is_dry_run && let Some(organisation) = owner {
+            self.blocking(move |service| claim_feed(service, uuid, organisation)).await?;
+        }
+
+        // A saved plan got its version when it was made.
+        if query.plan_bytes.is_none() {
+            let parameters = self.order(&query)?;
+            self.blocking(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
+        }
+
+        let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
+        let (mut response, unchanged) = if is_dry_run || has_prefix {
+            (self.publish(user, [prefix, document].concat(), query).await?, false)
+        } else {
+            self.release_edition(sender, user, document, last.record, &query).await?
+        };
+        if !is_dry_run {
+            self.blocking(move |service| Ok(remember_file(service, &edition)?)).await?;
+        }
+
+        if let Some(object) = response.objects.first_mut() {
+            object.feed = Some(FeedChange { unchanged, ..change });
+            object.warnings.extend(warnings);
+        }
+        Ok(response)
+    }
+
+    /// Releases an edition, unless the same one is published or on hold already. Returns the response, and whether
+    /// it was such a repeat.
+    async fn release_edition(
+        self: &Arc<Self>,
+        sender: FeedPublisher,
+        user: Option<u32>,
+        document: Vec<u8>,
+        last: Option<ObjectRecord>,
+        query: &PublishQuery,
+    ) -> Result<(PublishResponse, bool), ServiceError> {
+        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
+        let (native, mut parameters) = self.take_in(document, options, user, self.order(query)?).await?;
+        let numbered = parameters.amendments.keys().next().copied();
+        let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
+
+        if let Some(inherited) = find_reusable_destroy_by(self, last.as_ref(), &parameters) {
+            parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
+        }
+
+        let hold_s = query.hold_s;
+        let requested = parameters.clone();
+        let find = move |service: &Self| find_repeat(service, sender, (uuid, version), last, &requested, hold_s);
+        if let Some(response) = self.blocking(find).await? {
+            return Ok((response, true));
+        }
+
+        let mode = PublishMode::Order(parameters);
+        let request =
+            ReleaseRequest { native: native.into(), terms: mode, publisher: user, hold_s, keep_at_home: false };
+        let response = self.release(request).await?;
+
+        if response.objects.iter().any(|object| object.release.is_some()) {
+            // It has overtaken any editions that are still on hold.
+            self.blocking(move |service| Ok(queue::withhold(service, |held| held.0 == uuid && held.1 <= version)?))
+                .await?;
+        }
+        Ok((response, false))
+    }
+}
+
+/// Identifies a new edition, and loads the one that it replaces.
+fn load_editions(
+    service: &Publisher,
+    document: &[u8],
+    owner: Option<ObjectUuid>,
+) -> Result<(ScreenedEdition, LastEdition), ServiceError> {
+    let screened = normalise::identify_edition(service, document, owner)?;
+    let last = LastEdition::load(service, &screened.edition)?;
+    Ok((screened, last))
+}
+
+fn claim_feed(service: &Publisher, feed: ObjectUuid, organisation: ObjectUuid) -> Result<(), ServiceError> {
+    // An edition that came back from other hubs after a restore has no claim.
+    service.adopt(&feed, &organisation)?;
+    service.claim(&OwnershipClaim { organisation, object: feed, media_type: EDITION_MEDIA_TYPE, version: None })
+}
+
+/// The last edition's destroy-by time, for a tenth of the retention period. It is part of every unit, so a new one changes them all.
+fn find_reusable_destroy_by(
+    service: &Publisher,
+    last: Option<&ObjectRecord>,
+    parameters: &PublishParameters,
+) -> Option<UnixSeconds> {
+    let period = parameters.retain_s?;
+    let earliest = service.log.now().0.saturating_add(period - period / 10);
+    last?.retain_until.filter(|time| time.0 >= earliest)
+}
+
+/// Warns of the withdrawals that keep rows out of an edition. An organisation must not learn of these objects.
+fn name_withdrawn(
+    service: &Publisher,
+    sender: FeedPublisher,
+    withdrawn: &BTreeSet<ObjectUuid>,
+) -> Result<Vec<String>, ServiceError> {
+    let snapshot = service.membership.snapshot();
+
+    let mut warnings = Vec::new();
+    for object in withdrawn.iter().take(WITHDRAWN_NAMED_MAX) {
+        let origin = service.catalog.versions(object)?.first().and_then(|record| snapshot.roster.hub(&record.origin));
+        let hub = origin.map_or("its owner", |hub| hub.domain.as_str());
+        let uuid = object.hyphenated();
+        let warning = format!(
+            "rows are left out because {hub} withdrew object `{uuid}` for personal data; \
+             to publish them, run `cresset withdrawals allow {uuid} --reason TEXT`"
+        );
+
+        match sender {
+            FeedPublisher::Operator(_) => warnings.push(warning),
+            FeedPublisher::Connector | FeedPublisher::Organisation(_) => tracing::warn!("{warning}"),
+        }
+    }
+    Ok(warnings)
+}
+
+/// Fails if the edition needs a confirmation that it lacks. Otherwise returns the warnings about it.
+fn check(
+    edition: &Edition,
+    last: &LastEdition,
+    dropped: usize,
+    query: &PublishQuery,
+) -> Result<Vec<String>, ServiceError> {
+    let max_drop = query.max_drop.unwrap_or(MAX_DROP_DEFAULT);
+    if max_drop > 100 {
+        return Err(ServiceError::usage("invalid `max_drop`: expected 0 to 100 per cent"));
+    }
+
+    let mut warnings = Vec::new();
+    if edition.excluded > 0 {
+        warnings.push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
+    }
+
+    let label = options(query.label.as_deref(), None)?.label;
+    // A plan is checked when it is saved.
+    let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
+    if !is_confirmed && let Some(doubt) = last.doubt(edition, dropped, label, max_drop) {
+        let name = &edition.header.name;
+        let message = format!("this edition of `{name}` needs confirmation: {doubt}");
+
+        // A dry run only warns, unless it saves a plan.
+        if !query.dry_run || query.plan_out {
+            let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
+            return Err(ServiceError::usage(message).hint(hint));
+        }
+        warnings.push(message);
+    }
+    Ok(warnings)
+}
+
+/// The response for an edition that is released or on hold already, for the same recipients and under the same policy.
+fn find_repeat(
+    service: &Publisher,
+    sender: FeedPublisher,
+    (uuid, version): (ObjectUuid, ObjectVersion),
+    last: Option<ObjectRecord>,
+    parameters: &PublishParameters,
+    hold_s: Option<u64>,
+) -> Result<Option<PublishResponse>, ServiceError> {
+    let engine = service.policy.current();
+    let is_same_release = |table: &ReleaseAudit| {
+        !table.groups_of_recipients().is_empty()
+            && table.bundles == engine.bundles()
+            && PublishParameters::of(table, None).addressing == parameters.addressing
+    };
+
+    let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
+    let response = PublishResponse { objects: vec![object], plan: None, hold: None };
+
+    // The hub serves this version already.
+    if let Some(record) = last.filter(|record| record.object.version == version) {
+        let tables = release_tables(&service.catalog, &record)?;
+        if !tables.first().is_some_and(is_same_release) {
+            return Ok(None);
+        }
+        let Some(entitled) = still_entitled(service, &engine, &tables) else { return Ok(None) };
+
+        // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
+        if matches!(sender, FeedPublisher::Operator(_)) && !redelivery::repeat_copy(service, &record, &entitled)? {
+            return Ok(None);
+        }
+        return Ok(Some(response));
+    }
+
+    // It may be on hold. That is no repeat if the request asks for a release at once.
+    for (number, held) in queue::list(service)? {
+        let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
+        if hold_s != Some(0)
+            && is_waiting
+            && let Some((plan, _)) = queue::planned(service, number)?
+            && plan.objects.iter().all(|object| is_same_release(&object.table))
+        {
+            return Ok(Some(PublishResponse { hold: Some(hold_answer(service, number, &held)), ..response }));
+        }
+    }
+    Ok(None)
+}
+
+/// The hubs that may still have all that these releases gave them. `None` if repeating the first would give a hub something new.
+fn still_entitled(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
+    let first = tables.first()?;
+    let snapshot = service.membership.snapshot();
+
+    let mut entitled = BTreeSet::new();
+    for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
+        // Ask policy about the hub as it is now, under the addressing of the first release.
+        let principal = HubPrincipal {
+            named: first.named.contains(&hub.id),
+            groups: snapshot.groups_of(hub),
+            refused_by: snapshot.groups_refusing(hub),
+            ..principal_of(hub)
+        };
+        let permitted = BTreeSet::from_iter(permitted_classes(engine, first, &principal));
+        let given = given_classes(tables, &hub.id);
+
+        if !permitted.is_subset(&given) {
+            return None;
+        }
+        if permitted == given {
+            entitled.insert(hub.id);
+        }
+    }
+    Some(entitled)
+}

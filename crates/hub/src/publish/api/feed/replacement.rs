@@ -1,0 +1,63 @@
+//! An edition replaces the last one even if only its options are stricter.
+
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use crate::catalog::ownership::{Recipients, own_versions, recipients};
+use crate::error::ServiceError;
+use crate::order::{PublishParameters, destroy_by_of};
+use crate::publish::Publisher;
+use crate::publish::hold::queue;
+use crate::publish::intake::{destroy_by, numbering};
+
+/// Makes the next edition a new version if the last one is released or on hold under wider options than `parameters`.
+pub(super) fn renumber_if_stricter(
+    service: &Publisher,
+    feed: ObjectUuid,
+    parameters: &PublishParameters,
+) -> Result<(), ServiceError> {
+    let Some((version, _)) = numbering::numbered(service, &feed)? else { return Ok(()) };
+    let version = ObjectVersion(version);
+
+    // Holds come first, so that one that is released meanwhile is found among the copies.
+    let mut is_stricter = false;
+    for (number, held) in queue::list(service)? {
+        if held.refused.is_none()
+            && held.objects == [(feed, version)]
+            && let Some((plan, _)) = queue::planned(service, number)?
+        {
+            is_stricter |= plan.objects.iter().any(|object| restricts(service, parameters, &object.table));
+        }
+    }
+
+    for copy in own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
+        is_stricter |= match recipients(&service.catalog, copy)? {
+            Recipients::Recorded(tables) => tables.iter().any(|table| restricts(service, parameters, table)),
+
+            // A restore has lost the options of that release, so assume that they were wider.
+            Recipients::Unknown(_) => true,
+        };
+    }
+
+    if is_stricter {
+        numbering::retire(service, &feed, version)?;
+    }
+    Ok(())
+}
+
+/// Whether `parameters` leaves out a hub or group of a release, or ends before it.
+fn restricts(service: &Publisher, parameters: &PublishParameters, release: &ReleaseAudit) -> bool {
+    // A release of history names the new member, which the publisher never did.
+    if release.is_history() {
+        return false;
+    }
+
+    let before = PublishParameters::of(release, None).addressing;
+    let now = &parameters.addressing;
+    if !before.to.is_subset(&now.to) || !before.groups.is_subset(&now.groups) || (now.only && !before.only) {
+        return true;
+    }
+
+    let Some(requested) = destroy_by::requested(parameters, service.log.now()) else { return false };
+    destroy_by_of(release).is_none_or(|time| requested < time)
+}

@@ -1,0 +1,209 @@
+//! Publishing a file of any kind: its format is recognised, or named by the publisher.
+
+use std::sync::Arc;
+
+use cresset_interop::feed::{FeedOptions, is_imported_edition};
+use cresset_interop::files::accept_uninspected;
+use cresset_interop::intake::IntakeError;
+use cresset_interop::{
+    DocumentWithLayout, FileImportOptions, Formats, ImportedDocument, ListLayout, ListOptions, date_list, hold_list,
+};
+use cresset_policy::detectors::refuse_classified;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+
+use super::feed::{FeedPublisher, suggest_feed};
+use super::submit::take_front;
+use crate::config::UnreadTextAction;
+use crate::error::ServiceError;
+use crate::inputs::DerivationInputs;
+use crate::publish::intake::normalise::DOCUMENT_BYTES_MAX;
+use crate::publish::request::PublishQuery;
+use crate::publish::response::PublishResponse;
+use crate::publish::{PublishError, Publisher};
+
+/// The warning for an indicator list that is held for review because it contains unrecognised text.
+pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that is not understood may restrict it";
+
+/// Like [`Formats::import`], but also rejects a list with a classification mark in a line that is not imported.
+pub fn import<'f>(
+    formats: &'f Formats,
+    file: Vec<u8>,
+    about: FileImportOptions<'_>,
+) -> Result<ImportedDocument<'f>, IntakeError> {
+    import_with_options(formats, file, about, &ListOptions::default()).map(|(imported, _)| imported)
+}
+
+/// Like [`import`], with options for indicator lists.
+pub fn import_with_options<'f>(
+    formats: &'f Formats,
+    file: Vec<u8>,
+    about: FileImportOptions<'_>,
+    options: &ListOptions,
+) -> Result<DocumentWithLayout<'f>, IntakeError> {
+    let (mut imported, layout) = formats.import_with_options(file, about, options, DOCUMENT_BYTES_MAX)?;
+    if let Some(text) = imported.list_text.take() {
+        let field =
+            Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
+        let type_name = "list".to_owned();
+        let marking = Marking::unlabelled();
+        let unit = Unit { kind: UnitKind::Other, type_name, uuid: None, marking, attributes: vec![field] };
+        refuse_classified(&vec![unit].into())
+            .map_err(|error| IntakeError::new(error.to_string(), "use a network that is approved for it"))?;
+    }
+    Ok((imported, layout))
+}
+
+/// Gives the publisher's date to the values of an imported list that have none.
+pub fn apply_date(document: &[u8], layout: Option<&mut ListLayout>, seen: &str) -> Result<Vec<u8>, IntakeError> {
+    let layout =
+        layout.ok_or_else(|| IntakeError::new("a date can only be set for an indicator list", "leave out `--seen`"))?;
+    layout.undated = 0;
+    date_list(document, seen.parse()?)
+}
+
+fn with_notes(mut response: PublishResponse, notes: Vec<String>) -> PublishResponse {
+    if let Some(object) = response.objects.first_mut() {
+        object.warnings.extend(notes);
+    }
+    response
+}
+
+impl Publisher {
+    /// Like [`Publisher::publish`], for a file in any format. Skipped parts of the file are reported as warnings.
+    pub async fn publish_file(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        mut body: Vec<u8>,
+        mut query: PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        // Ahead of the file, the body may have a list of inputs, and then trial policies or a saved plan.
+        if let Some(length) = query.derived_from_bytes.take() {
+            let list = take_front(&mut body, length)?;
+            let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
+            query.derived_from.get_or_insert_default().0.extend(inputs.0);
+        }
+        let prefix = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
+
+        let (document, mut notes) = self.import(body, &mut query).await?;
+        if is_imported_edition(&document) {
+            let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
+            return Ok(with_notes(response, notes));
+        }
+
+        let (similar, mut document) =
+            self.blocking(move |service| Ok((suggest_feed(service, &document)?, document))).await?;
+        document.splice(..0, prefix);
+        let response = self.publish(user, document, query).await?;
+
+        // Suggest a feed if the file resembles a stored list, unless it has just replaced that list.
+        for (uuid, warning) in similar {
+            if response.objects.iter().all(|object| object.uuid != uuid.hyphenated()) {
+                notes.push(warning);
+                break;
+            }
+        }
+        Ok(with_notes(response, notes))
+    }
+
+    /// Publishes a list as the next edition of the feed that the query names.
+    pub async fn publish_list(
+        self: &Arc<Self>,
+        sender: FeedPublisher,
+        list: Vec<u8>,
+        mut query: PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let (document, notes) = self.import(list, &mut query).await?;
+        Ok(with_notes(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
+    }
+
+    /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
+    pub async fn import(
+        self: &Arc<Self>,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+    ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
+        self.import_with_layout(file, query).await.map(|(document, notes, _)| (document, notes))
+    }
+
+    /// Like [`Publisher::import`], and also returns how each column and line of a list was interpreted.
+    pub async fn import_with_layout(
+        self: &Arc<Self>,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
+        let accepts_uninspected = std::mem::take(&mut query.not_inspected);
+        let (mut document, mut notes, mut layout) = self.convert(file, query).await?;
+
+        // Give the publisher's date to values that have none.
+        if let Some(seen) = query.seen.take() {
+            let dated = self.blocking(move |_| {
+                let document = apply_date(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
+                Ok((document, layout))
+            });
+            (document, layout) = dated.await?;
+        }
+
+        // Text that the hub does not understand may restrict the list, so it can be held for review.
+        let holds_unread_text =
+            query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::holds_unattended);
+        if holds_unread_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
+            document = self.blocking(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?)).await?;
+            notes.push(UNREAD_TEXT_HELD.to_owned());
+        }
+
+        if accepts_uninspected {
+            document = self.blocking(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?)).await?;
+        }
+        Ok((document, notes, layout))
+    }
+
+    /// Converts a file to a document, and replaces the query's import options with the resulting media type. Also
+    /// returns notes on skipped parts, and the layout if the file is a list.
+    async fn convert(
+        self: &Arc<Self>,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
+        let format = query.format.take();
+        let title = query.title.take();
+        let columns = query.columns.take();
+        let encoding = query.encoding.take();
+        let feed = match (query.feed.take(), query.pap.take()) {
+            (Some(_), _) if query.seen.is_some() => {
+                return Err(ServiceError::usage("`feed` cannot be combined with `seen`"));
+            }
+            (Some(name), pap) => Some(FeedOptions::parse(&name, pap.as_deref()).map_err(PublishError::Intake)?),
+            (None, Some(_)) => return Err(ServiceError::usage("`pap` needs `feed`")),
+            (None, None) => None,
+        };
+
+        // A file with a stated media type is a document already, so no import option applies to it.
+        let conflict_error = |what: &str| ServiceError::usage(format!("`media_type` cannot be combined with {what}"));
+        match &query.media_type {
+            Some(_) if feed.is_some() => return Err(conflict_error("`feed`")),
+            Some(_) if columns.is_some() => return Err(conflict_error("`columns`")),
+            Some(_) if encoding.is_some() => return Err(conflict_error("`encoding`")),
+            Some(_) if format.is_some() || title.is_some() => return Err(conflict_error("`format` or `title`")),
+            Some(_) => return Ok((file, Vec::new(), None)),
+            None => {}
+        }
+
+        let imported = self.blocking(move |service| {
+            let file_options =
+                FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
+            let columns =
+                columns.iter().flat_map(|list| list.split([';', '\n'])).filter(|column| !column.trim().is_empty());
+            let mut options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
+            options.feed = feed;
+
+            let (imported, layout) = import_with_options(&service.catalog.formats, file, file_options, &options)
+                .map_err(PublishError::Intake)?;
+            Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
+        });
+
+        let (media_type, document, notes, layout) = imported.await?;
+        query.media_type = media_type.map(str::to_owned);
+        Ok((document, notes, layout))
+    }
+}

@@ -1,0 +1,79 @@
+//! Publishes alerts and messages without a hold window or review, marked at least as strictly as the object they refer to.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::publish::plan::suppressed;
+use crate::publish::release::report::outcome_answer;
+use crate::publish::versions::history::PublishedVersion;
+use crate::publish::{PlannedPublish, Publisher, execute, plan_as_marked, read_with_warnings};
+
+impl Publisher {
+    /// Plans a document of one object, with `floor` merged into the marking of every unit. It blocks.
+    pub fn plan_above(
+        &self,
+        document: &[u8],
+        floor: Option<&Marking>,
+        parameters: &PublishParameters,
+    ) -> Result<PlannedPublish, ServiceError> {
+        let mut parsed = read_with_warnings(self, self.format(parameters.media_type.as_deref()), document)?;
+        if let Some(floor) = floor {
+            let object = &mut parsed.object;
+            object.marking = object.marking.merge(floor);
+            object.units.change(|unit| unit.marking = unit.marking.merge(floor));
+        }
+        let planned = plan_as_marked(self, parsed, parameters)?.pop();
+        planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
+    }
+
+    /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
+    pub fn release_now(&self, mut planned: PlannedPublish, parameters: &PublishParameters) -> Result<(), ServiceError> {
+        self.check_may_publish()?;
+        suppressed::screen_release(self, std::slice::from_mut(&mut planned), None)?;
+
+        for outcome in execute(self, vec![planned], parameters) {
+            outcome_answer(self, outcome).map_err(|(_, error)| error)?;
+        }
+        Ok(())
+    }
+
+    /// The recipients of `unit` (default: the top-level unit) in a local object's newest version, with the strictest TLP each got.
+    pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
+        let published = PublishedVersion::find(self, id)?;
+
+        let mut labels = Vec::new();
+        let mut unit_position = if unit.is_none() { Some(0) } else { None };
+        for (position, candidate) in (0u32..).zip(published.units.iter()) {
+            labels.push(candidate.marking.tlp);
+            if unit_position.is_none() && candidate.uuid.as_ref() == unit {
+                unit_position = Some(position);
+            }
+        }
+        let Some(unit_position) = unit_position else { return Ok(BTreeMap::new()) };
+
+        let mut holders = BTreeMap::new();
+        for release in &published.releases {
+            for (index, recipient) in release.table.recipients.iter().enumerate() {
+                let given_units = release.given(index);
+                if !given_units.contains(&unit_position) {
+                    continue;
+                }
+
+                let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
+                for label in given_units.iter().filter_map(|position| labels.get(*position as usize)) {
+                    *strictest = Tlp::max(*strictest, *label);
+                }
+            }
+        }
+        Ok(holders)
+    }
+
+    /// The addressing of the latest release of a local object.
+    pub fn last_order(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
+        Ok(PublishedVersion::find(self, id)?.again()?.1)
+    }
+}

@@ -1,0 +1,157 @@
+//! Publisher queries for gateways, which have no direct access to the store.
+
+use cresset_crypto::random_bytes;
+use cresset_protocol::ids::{GroupId, HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::queues::QueueNumber;
+
+use crate::catalog::stored_view::StoredViewError;
+use crate::catalog::{ownership, stored_view};
+use crate::log::halt::ReleaseHaltReason;
+use crate::publish::hold::queue;
+use crate::publish::hold::queue::{HeldPublish, HoldError};
+use crate::publish::intake::normalise;
+use crate::publish::intake::parsing::read;
+use crate::publish::{PublishError, Publisher, read_one};
+
+/// A stored version that establishes who owns an object. It discloses no content.
+pub struct KnownVersion(ObjectRecord);
+
+impl KnownVersion {
+    /// The hub that published it.
+    pub fn origin(&self) -> HubId {
+        self.0.origin
+    }
+
+    /// Its version.
+    pub fn version(&self) -> ObjectVersion {
+        self.0.object.version
+    }
+
+    /// Its format.
+    pub fn media_type(&self) -> &str {
+        &self.0.format
+    }
+
+    /// Whether this hub published it and has not withdrawn it.
+    pub fn is_live_local(&self) -> bool {
+        self.0.standing == ObjectStatus::Own
+    }
+}
+
+impl Publisher {
+    /// Returns an error with the reason if the hub cannot publish anything at the moment.
+    pub fn check_ready(&self) -> Result<(), String> {
+        self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
+        self.log.leaving.check().map_err(|error| error.message)?;
+        self.log.may_log_release().map_err(|halt| match halt {
+            ReleaseHaltReason::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
+            halt => halt.to_string(),
+        })?;
+        self.policy.for_release(&self.membership.snapshot()).map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Whether the policy in force is the one that the roster names, and the hub is not leaving.
+    pub fn is_policy_settled(&self) -> bool {
+        self.policy.for_release(&self.membership.snapshot()).is_ok() && self.log.leaving.check().is_ok()
+    }
+
+    /// Identifies all inputs to a release decision except the document, so that callers can detect changes.
+    pub fn release_rules(&self) -> Vec<Vec<u8>> {
+        let snapshot = self.membership.snapshot();
+        let mut rules = vec![self.checks.demands_in_words().into_bytes(), snapshot.roster.digest().0.to_vec()];
+        rules.extend(self.policy.current().bundles().iter().map(|bundle| bundle.0.to_vec()));
+        rules.extend(snapshot.groups.keys().map(|group| group.0.to_vec()));
+        rules
+    }
+
+    /// [`normalise::normalise`] for a document without a media type.
+    pub fn normalise(&self, document: Vec<u8>) -> Result<Vec<u8>, PublishError> {
+        normalise::normalise(self, self.format(None), document)
+    }
+
+    /// The sharing groups that this hub knows.
+    pub fn group_ids(&self) -> Vec<GroupId> {
+        self.membership.snapshot().groups.keys().copied().collect()
+    }
+
+    /// Parses a document of one object without a media type, and marks it as a release would now.
+    pub fn parse_one(&self, document: &[u8]) -> Result<CtiObject, PublishError> {
+        read_one(self, self.format(None), document)
+    }
+
+    /// Like [`Self::parse_one`], but returns a view that a reader can filter.
+    pub fn draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
+        Ok(VerifiedView::of_own(self.parse_one(document)?, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
+    }
+
+    /// Like [`Self::draft_view`], for each object of a document in any format.
+    pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
+        let view = |object| Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
+        self.marked_objects(media_type, document)?.into_iter().map(view).collect()
+    }
+
+    /// The objects of a document in any format, marked as a release would now.
+    pub(crate) fn marked_objects(
+        &self,
+        media_type: Option<&str>,
+        document: &[u8],
+    ) -> Result<Vec<CtiObject>, PublishError> {
+        let objects = read(self, &self.policy.current(), self.format(media_type), document)?;
+        Ok(objects.into_iter().map(|parsed| parsed.object).collect())
+    }
+
+    /// The publishes that are on hold.
+    pub fn held(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
+        queue::list(self)
+    }
+
+    /// Cancels a publish that is on hold.
+    pub fn cancel_hold(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
+        queue::undo(self, number)
+    }
+
+    /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.
+    pub fn known_versions(&self, id: &ObjectUuid) -> Result<Vec<KnownVersion>, StoreError> {
+        Ok(ownership::accepted_versions(&self.store, id)?.into_iter().map(KnownVersion).collect())
+    }
+
+    /// Whether a version was stored without going to any other hub.
+    pub fn was_kept_local(&self, version: &KnownVersion) -> Result<bool, StoreError> {
+        ownership::was_kept_at_home(&self.catalog, &version.0)
+    }
+
+    /// Whether an operator named hubs or groups for the newest local version.
+    pub fn was_addressed(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
+        ownership::was_addressed(&self.catalog, id)
+    }
+
+    /// The unfiltered content of the version that is served. After a restore it may be only the part that other hubs had.
+    pub fn served_view(&self, id: &ObjectUuid) -> Result<Option<VerifiedView>, StoreError> {
+        self.catalog.current(id)?.live().map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
+    }
+
+    /// The live version of a local object; `None` for imported objects.
+    pub fn live_local(&self, id: &ObjectUuid) -> Result<Option<KnownVersion>, StoreError> {
+        let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
+            return Ok(None);
+        };
+        Ok((!self.catalog.is_imported(id)?).then_some(KnownVersion(record)))
+    }
+
+    /// The live version of a local object, with its content if that is complete and readable; `None` for imported objects. The
+    /// content is unfiltered: use it as the base of the next version, and never serve it.
+    pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
+        let Some(KnownVersion(record)) = self.live_local(id)? else { return Ok(None) };
+        let view = match stored_view::open(&self.catalog, &record.object) {
+            Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
+            view => view.ok().flatten(),
+        };
+        Ok(Some((record.object.version, view.filter(VerifiedView::is_full))))
+    }
+}

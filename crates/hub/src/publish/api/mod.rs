@@ -1,0 +1,11 @@
+//! The ways into publishing: commands, files, feeds, attachments and gateways.
+
+pub(super) mod attachment;
+pub(super) mod drafts;
+pub mod feed;
+pub mod file;
+pub(super) mod follow_up;
+pub(super) mod gateways;
+pub(super) mod owner_uuids;
+pub(super) mod owners;
+pub mod submit;

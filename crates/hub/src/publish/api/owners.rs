@@ -1,0 +1,124 @@
+//! Publishing for an organisation: every gateway claims an object before it publishes a version of it.
+
+use cresset_interop::convert::to_stix;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+
+use crate::catalog::ownership::{Claimant, Owner, OwnershipResolver, ReplacedContent, accepted_versions};
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::publish::hold::queue::{self, HoldError};
+
+/// An organisation's claim to own an object that it is about to publish.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnershipClaim<'c> {
+    /// The organisation.
+    pub organisation: ObjectUuid,
+    /// The object.
+    pub object: ObjectUuid,
+    /// Its format.
+    pub media_type: &'c str,
+    /// The version. May be omitted if the hub generated the UUID, since nobody else can then use it.
+    pub version: Option<ObjectVersion>,
+}
+
+impl Publisher {
+    /// The owner of a stored object, regardless of visibility.
+    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        self.catalog.owner(object)
+    }
+
+    /// Assigns a stored object to an organisation, if the operators currently own it.
+    pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        self.catalog.adopt(object, organisation)
+    }
+
+    /// Ranks the owners of objects that share a STIX id.
+    pub fn seniority(&self) -> OwnershipResolver<'_> {
+        OwnershipResolver::new(&self.catalog)
+    }
+
+    /// See [`Catalog::replaced_stix`](crate::catalog::Catalog::replaced_stix).
+    pub fn replaced_stix<'j>(
+        &self,
+        objects: impl IntoIterator<Item = &'j str>,
+        except: Option<Owner>,
+    ) -> Result<Vec<ReplacedContent>, StoreError> {
+        self.catalog.replaced_stix(objects, except)
+    }
+
+    /// Whether the object, stored or on hold, belongs to another owner. That includes objects in another format, since each format
+    /// has its own gateway and roles.
+    pub fn is_of_others(&self, claim: &OwnershipClaim<'_>) -> Result<bool, HoldError> {
+        let versions = accepted_versions(&self.store, &claim.object)?;
+        if let Some(owner) = self.catalog.owner_of_versions(&versions)? {
+            let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
+            return Ok(is_other_format || !Owner::Organisation(claim.organisation).may_change(owner));
+        }
+
+        let other = self.catalog.claimant(&claim.object)?.filter(|other| other.organisation != claim.organisation);
+        Ok(other.is_some() && self.is_on_hold(&claim.object)?)
+    }
+
+    /// Records the owner of a new object before it is published, so that a crash cannot leave it without one. Fails, without naming
+    /// the owner, if the object [belongs to somebody else](Self::is_of_others).
+    pub fn claim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
+        if self.is_of_others(claim)? {
+            return Err(ServiceError::usage("somebody else publishes this object already"));
+        }
+
+        let covers_all_versions = |known: Claimant| known.organisation == claim.organisation && known.version.is_none();
+        if self.catalog.owner(&claim.object)?.is_none()
+            && !self.catalog.claimant(&claim.object)?.is_some_and(covers_all_versions)
+        {
+            let claimant = Claimant { organisation: claim.organisation, version: claim.version };
+            self.catalog.set_claimant(&claim.object, Some(claimant))?;
+        }
+        Ok(())
+    }
+
+    /// Removes a claim, unless the object was stored or put on hold.
+    pub fn disclaim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
+        let claimant = self.catalog.claimant(&claim.object)?;
+        let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);
+        if is_own && self.catalog.owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
+            self.catalog.set_claimant(&claim.object, None)?;
+        }
+        Ok(())
+    }
+
+    /// What a document would replace: stored objects with its UUIDs, and earlier versions of its STIX objects. For operators, because
+    /// it includes what policy hides.
+    pub fn replaced_by(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<ReplacedContent>, ServiceError> {
+        let mut replaced = Vec::new();
+        for view in self.draft_views(media_type, document)? {
+            let object = view.share().uuid;
+            let whole = |owner| ReplacedContent { id: object.hyphenated(), object, owner, is_superseded: true };
+            replaced.extend(self.catalog.owner(&object)?.map(whole));
+
+            if view.share().media_type == STIX_MEDIA_TYPE {
+                let stix =
+                    to_stix(&self.catalog.formats, &view).map_err(|error| ServiceError::usage(error.to_string()))?;
+                replaced
+                    .extend(self.catalog.replaced_stix(stix.objects.iter().map(|object| object.json.as_str()), None)?);
+            }
+        }
+        replaced.retain(|replaced| replaced.is_superseded);
+        Ok(replaced)
+    }
+
+    /// The first STIX id of somebody else that a claimed document would replace.
+    pub fn foreign_stix_id(&self, claim: &OwnershipClaim<'_>, document: &[u8]) -> Result<Option<String>, ServiceError> {
+        if claim.media_type != STIX_MEDIA_TYPE {
+            return Ok(None);
+        }
+        let is_foreign =
+            |replaced: &ReplacedContent| !Owner::Organisation(claim.organisation).may_change(replaced.owner);
+        Ok(self.replaced_by(Some(claim.media_type), document)?.into_iter().find(is_foreign).map(|content| content.id))
+    }
+
+    fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, HoldError> {
+        Ok(queue::list(self)?.iter().flat_map(|(_, held)| &held.objects).any(|(held, _)| held == object))
+    }
+}

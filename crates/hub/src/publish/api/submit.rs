@@ -1,0 +1,318 @@
+//! Reads publish requests, runs their files through intake and answers dry runs. Every release continues in `dispatch.rs`.
+
+use std::sync::Arc;
+
+use cresset_policy::Addressing;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::{StorageProblem, StoreError};
+use data_encoding::BASE64;
+
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::policy::national;
+use crate::publish::hold::conflicts::StillHeld;
+use crate::publish::intake::normalise::{self, IntakeOptions};
+use crate::publish::intake::{destroy_by, related};
+use crate::publish::plan::{planner, repeat, suppressed};
+use crate::publish::release::dispatch::{PublishCaller, forecast, keep_unreleased, release, release_for};
+pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
+use crate::publish::release::report::{plan_answer, planned_answer};
+use crate::publish::request::{Lane, PublishQuery};
+use crate::publish::response::{AffectedObject, EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
+use crate::publish::revise::republish;
+use crate::publish::versions::affected;
+use crate::publish::{self, PlannedPublish};
+use crate::publish::{PublishDocument, Publisher, derived};
+
+#[cfg(test)]
+mod tests;
+
+impl Publisher {
+    /// Publishes a document, or explains what would be published. A plan file or trial policies precede the document in
+    /// the body.
+    pub async fn publish(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        mut body: Vec<u8>,
+        query: PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
+
+        // Trial policies are not in force, so they must never decide a release.
+        if let Some(length) = query.policy_bytes {
+            if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
+                return Err(ServiceError::usage("trial policies can only be used in a dry run, without a plan file"));
+            }
+
+            let policies = String::from_utf8(take_front(&mut body, length)?)
+                .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))?;
+            let (native, parameters) = self.take_in(body, options, user, self.order(&query)?).await?;
+            return self.try_out(policies, native, parameters).await;
+        }
+
+        // Normalise the document. A saved plan brings its own options; otherwise the query has them.
+        let (native, mode) = if let Some(length) = query.plan_bytes {
+            check_options_for_saved_plan(&query, options)?;
+            let plan = self.approved(user, &take_front(&mut body, length)?)?;
+
+            let parameters =
+                PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
+            let (native, _) = self.take_in(body, IntakeOptions::of_plan(&plan.file), user, parameters).await?;
+            (native, PublishMode::Plan(Box::new(plan)))
+        } else {
+            let (native, parameters) = self.take_in(body, options, user, self.order(&query)?).await?;
+            if query.dry_run {
+                return self.blocking(move |service| dry_run(service, &native, &parameters, user, &query)).await;
+            }
+            (native, PublishMode::Order(parameters))
+        };
+
+        let request = ReleaseRequest {
+            native: native.into(),
+            terms: mode,
+            publisher: user,
+            hold_s: query.hold_s,
+            keep_at_home: false,
+        };
+        self.release_for(request, PublishCaller::Operator { confirms: query.confirm_withdrawals }).await
+    }
+
+    /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
+    pub async fn publish_from_gateway(
+        self: &Arc<Self>,
+        native: PublishDocument,
+    ) -> Result<PublishResponse, ServiceError> {
+        let mode = PublishMode::Order(PublishParameters::default());
+        self.release(ReleaseRequest { native, terms: mode, publisher: None, hold_s: None, keep_at_home: true }).await
+    }
+
+    /// Runs a file through intake, and records the resulting amendments in `parameters`.
+    pub async fn take_in(
+        self: &Arc<Self>,
+        bytes: Vec<u8>,
+        options: IntakeOptions,
+        user: Option<u32>,
+        parameters: PublishParameters,
+    ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
+        self.blocking(move |service| {
+            let format = service.format(parameters.media_type.as_deref());
+            let destroy_by = destroy_by::requested(&parameters, service.log.now());
+            let options = IntakeOptions { matchable: options.matchable || parameters.matchable, destroy_by, ..options };
+            let (native, amendments) = normalise::take_in(service, format, bytes, options, user)?;
+
+            let derived_from = match &parameters.derived_from {
+                Some(inputs) => Some(Box::new(derived::pin(&service.catalog, inputs)?)),
+                None => None,
+            };
+            Ok((native, PublishParameters { amendments, derived_from, ..parameters }))
+        })
+        .await
+    }
+
+    /// A dry run under other national policies.
+    async fn try_out(
+        self: &Arc<Self>,
+        policies: String,
+        native: Vec<u8>,
+        parameters: PublishParameters,
+    ) -> Result<PublishResponse, ServiceError> {
+        self.blocking(move |service| {
+            let engine = national::try_out(&service.policy, &policies)?;
+            let plans = planner::plan_document(service, &service.membership.snapshot(), &engine, &native, &parameters)?;
+            let objects = plans.iter().map(|planned| plan_answer(&engine, planned)).collect();
+            Ok(PublishResponse { objects, plan: None, hold: None })
+        })
+        .await
+    }
+
+    /// Publishes a document now, or puts it on hold.
+    pub async fn release(self: &Arc<Self>, request: ReleaseRequest) -> Result<PublishResponse, ServiceError> {
+        self.release_for(request, PublishCaller::Service).await
+    }
+
+    /// Publishes a document. If it is STIX, then updates the markings of the stored documents that depend on it.
+    async fn release_for(
+        self: &Arc<Self>,
+        request: ReleaseRequest,
+        caller: PublishCaller,
+    ) -> Result<PublishResponse, ServiceError> {
+        self.blocking(move |service| {
+            if !related::applies_to(request.format(service)) {
+                return release(service, &request);
+            }
+
+            let feed_head = service.catalog.head()?;
+            let mut response = release_for(service, &request, caller)?;
+            republish::after_release(service, feed_head, &mut response);
+            Ok(response)
+        })
+        .await
+    }
+
+    /// Turns a query into publish parameters. Fails for an unknown hub, group or retention class, or an invalid
+    /// time.
+    pub fn order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let mut addressing = Addressing { only: query.only, ..Addressing::default() };
+        for text in words(&query.to) {
+            let hub = snapshot.roster.find(text).map_err(ServiceError::usage)?;
+            addressing.to.insert(hub.id);
+        }
+
+        for text in words(&query.group) {
+            let group = snapshot.groups.values().find(|group| group.name == text || group.id.to_string() == text);
+            let Some(group) = group else {
+                return Err(ServiceError::usage(format!("this hub is in no sharing group `{text}`"))
+                    .hint("`cresset status` lists its groups"));
+            };
+            addressing.groups.insert(group.id);
+        }
+
+        let parse_time = |text| destroy_by::parse_time(text, self.log.now());
+        let parse_period = |class| destroy_by::period_of(&self.retention_classes, class);
+        Ok(PublishParameters {
+            addressing,
+            urgent: query.lane == Lane::Urgent,
+            media_type: query.media_type.clone(),
+            destroy_by: query.destroy_by.as_deref().map(parse_time).transpose()?,
+            retain_s: query.retention.as_deref().map(parse_period).transpose()?,
+            derived_from: query.derived_from.clone().map(Box::new),
+            matchable: query.matchable,
+            ..PublishParameters::default()
+        })
+    }
+
+    /// Fails if the first roster is unconfirmed, the hub is leaving, or the disk is full (at once, and not after a timeout).
+    pub(crate) fn check_may_publish(&self) -> Result<(), ServiceError> {
+        self.first_contact.check(self.log.now())?;
+        self.log.leaving.check()?;
+        match self.store.trouble() {
+            Some(StorageProblem::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(in crate::publish) async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let service = self.clone();
+        cresset_tasks::spawn_blocking(move || work(&service))
+            .await
+            .map_err(|_| ServiceError::internal("the publish task ended unexpectedly"))?
+    }
+}
+
+/// Fails if a query sets anything that its saved plan has fixed.
+fn check_options_for_saved_plan(query: &PublishQuery, options: IntakeOptions) -> Result<(), ServiceError> {
+    let conflict = if query.is_addressed() || query.dry_run || options != IntakeOptions::default() {
+        "recipients, a lane, a label, a distribution or a dry run"
+    } else if query.destroy_by.is_some() || query.retention.is_some() {
+        "a destroy-by time or retention class"
+    } else if query.matchable {
+        "`matchable`"
+    } else if query.derived_from.is_some() {
+        "a list of inputs"
+    } else {
+        return Ok(());
+    };
+    Err(ServiceError::usage(format!("a saved plan cannot be combined with {conflict}")))
+}
+
+/// Plans a document, and reports what publishing it would do. Nothing is released.
+fn dry_run(
+    service: &Publisher,
+    native: &[u8],
+    parameters: &PublishParameters,
+    user: Option<u32>,
+    query: &PublishQuery,
+) -> Result<PublishResponse, ServiceError> {
+    let mut plans = publish::plan(service, native, parameters)?;
+    suppressed::screen(service, &mut plans, user)?;
+
+    // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
+    if query.plan_out || plans.len() == 1 {
+        plans.iter().try_for_each(suppressed::check)?;
+        plans.iter().try_for_each(|planned| repeat::check(service, planned))?;
+    }
+
+    // Work out the effects on earlier versions, and on other stored objects.
+    keep_unreleased(service, &mut plans)?;
+    for planned in &mut plans {
+        publish::preview(service, planned, parameters)?;
+    }
+    let mut forecasts = forecast(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
+
+    let mut objects = Vec::with_capacity(plans.len());
+    for planned in &plans {
+        objects.push(describe_dry_run(service, planned, forecasts.next().unwrap_or_default())?);
+    }
+    StillHeld::find(service, &plans).warn(&mut objects);
+
+    let plan = if query.plan_out { Some(write_down(service, &plans, parameters)?) } else { None };
+    Ok(PublishResponse { objects, plan, hold: None })
+}
+
+/// Describes one object of a dry run. `affected` has the other stored objects that it changes.
+fn describe_dry_run(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    mut affected: Vec<AffectedObject>,
+) -> Result<PublishedObject, ServiceError> {
+    let own_effect = affected::describe(service, planned, RepublishEffect::Replaced)?;
+    if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
+        affected.insert(0, own_effect);
+    }
+
+    let mut object = PublishedObject { affected, ..planned_answer(service, planned) };
+    if let Err(error) = repeat::check(service, planned) {
+        object.refused.get_or_insert(error.to_string());
+    }
+    Ok(object)
+}
+
+/// Reads `--label` and `--distribution`.
+pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<IntakeOptions, ServiceError> {
+    let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
+        "connected" | "2" => Ok(2),
+        "all" | "3" => Ok(3),
+        _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
+    });
+    let label = label.map(colour).transpose()?;
+    Ok(IntakeOptions { label, distribution: distribution.transpose()?, ..IntakeOptions::default() })
+}
+
+fn colour(text: &str) -> Result<Tlp, ServiceError> {
+    let name = text.to_uppercase().replace(' ', "").replace("WHITE", "CLEAR");
+    let name = format!("TLP:{}", name.trim_start_matches("TLP:"));
+    let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == name);
+    tlp.ok_or_else(|| ServiceError::usage("invalid label: expected clear, green, amber, amber+strict or red"))
+}
+
+/// Splits off the bytes that precede the document.
+pub(in crate::publish) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
+    if length == 0 {
+        // Splitting would copy the whole document.
+        return Ok(Vec::new());
+    }
+
+    let Some(length) = usize::try_from(length).ok().filter(|length| *length <= body.len()) else {
+        return Err(ServiceError::usage("the request body is shorter than its declared prefix"));
+    };
+    let document = body.split_off(length);
+    Ok(std::mem::replace(body, document))
+}
+
+pub(in crate::publish) fn write_down(
+    service: &Publisher,
+    plans: &[PlannedPublish],
+    parameters: &PublishParameters,
+) -> Result<EncodedPlanFile, ServiceError> {
+    let file = publish::write_down(service, plans, parameters)?;
+    let bytes = file.to_bytes().map_err(ServiceError::usage)?;
+    Ok(EncodedPlanFile { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
+}
+
+fn words(list: &Option<String>) -> impl Iterator<Item = &str> {
+    list.as_deref().unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty())
+}

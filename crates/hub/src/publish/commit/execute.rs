@@ -1,0 +1,160 @@
+//! Executes plans: one append per object, with many appends in flight, so that thousands of objects share a few
+//! signatures.
+
+use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
+use cresset_provenance::Prefetch;
+use cresset_provenance::log_writer::Lane;
+
+use super::leaves::{ObjectLeaves, publish_key};
+use super::pipeline::AppendPipeline;
+use super::prepare::{GrantLock, KeyGrants, PrepareOutcome, prepare_append, prepare_notice};
+use crate::log::is_durable;
+use crate::order::PublishParameters;
+use crate::parallel;
+use crate::publish::supersede::notices::SupersessionNotice;
+use crate::publish::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish};
+
+const BATCH_OBJECTS: usize = 256;
+/// Memory limit for objects prepared in parallel; a larger object is prepared alone.
+const BATCH_BYTES: u64 = 4 << 20;
+
+/// Executes plans in order and waits for the writer. A refused object does not block the others.
+pub fn execute(
+    service: &Publisher,
+    plans: Vec<PlannedPublish>,
+    parameters: &PublishParameters,
+) -> Vec<ExecutionOutcome> {
+    // Lock the objects until the log responds, so that one version cannot be published with different contents.
+    let _locks = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
+
+    let lane = lane(parameters.urgent, plans.len(), service.log.writer.status().outstanding);
+    let mut pipeline = AppendPipeline::new(service, lane);
+    let batches = parallel::batches(plans.into_iter().enumerate(), BATCH_OBJECTS, BATCH_BYTES, |(_, planned)| {
+        (planned.plan.object, planned.parsed.object.units.octets())
+    });
+
+    for batch in batches {
+        if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
+            // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
+            pipeline.wait_for_all();
+        }
+
+        // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
+        let writer = pipeline.writer;
+        let _prefetch = prefetch(service, &batch);
+        let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
+            let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
+            (position, planned, prepared)
+        });
+
+        for (position, planned, prepared) in prepared_batch {
+            submit_prepared(&mut pipeline, position, planned, prepared, None, parameters);
+        }
+    }
+
+    pipeline.wait_for_all();
+    pipeline.outcomes.into_values().collect()
+}
+
+/// Logs "superseded" notices for versions that are in the log already. The caller holds the locks on their objects.
+pub(in crate::publish) fn execute_notices(
+    service: &Publisher,
+    notices: Vec<SupersessionNotice>,
+) -> Vec<ExecutionOutcome> {
+    let mut pipeline = AppendPipeline::new(service, Lane::Normal);
+    for (position, notice) in notices.into_iter().enumerate() {
+        let mut grant_lock = None;
+        let prepared = prepare_notice(service, &notice, &mut grant_lock);
+        submit_prepared(&mut pipeline, position, notice.planned, prepared, grant_lock, &PublishParameters::default());
+    }
+
+    pipeline.wait_for_all();
+    pipeline.outcomes.into_values().collect()
+}
+
+/// A single object is signed at once; objects of a feed share a signature. The capacity reserved for alerts stays free.
+fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
+    let has_room = outstanding < WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
+    if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
+}
+
+fn prefetch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Prefetch {
+    let plans = batch.iter().map(|(_, planned)| planned);
+    let keys = plans
+        .clone()
+        .flat_map(|planned| planned.plan.views.iter().map(|view| publish_key(&planned.parsed.object, view)));
+    service
+        .store
+        .prefetch_publish_states(keys)
+        .and(service.store.prefetch_records(plans.map(|planned| planned.plan.object)))
+}
+
+/// Submits a prepared object to the log writer, or records why it needs no append. `position` is its place in the document.
+fn submit_prepared<'a>(
+    pipeline: &mut AppendPipeline<'a>,
+    position: usize,
+    mut planned: PlannedPublish,
+    prepared: Result<PrepareOutcome, PublishError>,
+    mut grant_lock: Option<GrantLock<'a>>,
+    parameters: &PublishParameters,
+) {
+    let outcome = match prepared {
+        Ok(PrepareOutcome::NeedsGrant) => {
+            // This recurses only once, because the second attempt may grant the missing key.
+            let grants = KeyGrants::Allowed(&mut grant_lock);
+            let prepared = prepare_append(pipeline.service, pipeline.writer, &mut planned, parameters, grants);
+            return submit_prepared(pipeline, position, planned, prepared, grant_lock, parameters);
+        }
+        Ok(PrepareOutcome::Append(append)) if grant_lock.is_some() => {
+            return append_with_grants(pipeline, position, planned, append);
+        }
+        Ok(PrepareOutcome::Append(append)) => return pipeline.enqueue(position, planned, append),
+
+        // Do not wait here: a feed of mostly known objects must not cost a flush for each.
+        Ok(PrepareOutcome::Repeated(first)) => {
+            ExecutionOutcome::Published(Box::new(SubmittedPublish::repeated(planned, first)))
+        }
+        Ok(PrepareOutcome::Nothing) => ExecutionOutcome::Unreleased(Box::new(planned)),
+        Err(error) => ExecutionOutcome::Refused(Box::new(planned), error),
+    };
+
+    pipeline.outcomes.insert(position, outcome);
+}
+
+/// Appends leaves that grant audience keys, and waits. The keys stay in use only if their grants are durable.
+fn append_with_grants(
+    pipeline: &mut AppendPipeline<'_>,
+    position: usize,
+    planned: PlannedPublish,
+    append: ObjectLeaves,
+) {
+    let granted_keys = append.granted.clone();
+    pipeline.enqueue(position, planned, append);
+    pipeline.wait_for_all();
+
+    let is_logged = match pipeline.outcomes.get(&position) {
+        Some(ExecutionOutcome::Published(published)) => is_durable(&published.answer),
+        _ => false,
+    };
+
+    let audiences = &pipeline.service.log.audiences;
+    for key in &granted_keys {
+        if is_logged {
+            audiences.settle(key);
+        } else {
+            audiences.forget(key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_objects_are_signed_soon_and_leave_the_room_of_alerts_free() {
+        let full = WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
+        assert_eq!([lane(false, 1, 0), lane(false, 1, full - 1), lane(true, 9, full)], [Lane::Urgent; 3]);
+        assert_eq!([lane(false, 2, 0), lane(false, 1, full)], [Lane::Normal; 2]);
+    }
+}

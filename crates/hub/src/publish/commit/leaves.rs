@@ -1,0 +1,379 @@
+//! Builds an object's log leaves: the decision record, then each view's envelope and commitment, with a key grant per new audience.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::{panic, thread};
+
+use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Payload, encrypt_direct, encrypt_for_audience};
+use cresset_crypto::random_bytes;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_policy::plan::{DeliveryMode, PlannedView};
+use cresset_protocol::envelope::RelayScope;
+use cresset_protocol::hash::sha256;
+use cresset_protocol::ids::{Binding, HubId, LeafIndex};
+use cresset_protocol::limits::{RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::publish_share::ParentRef;
+use cresset_protocol::object::view::compressed;
+use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{NewLeaf, SpooledBytes, StoreError};
+
+use super::patches::patch_for;
+use super::view_source::{OutgoingView, ViewSource, content_of};
+use super::{input_leaves, logged_owner};
+use crate::catalog::stored_view;
+use crate::catalog::{ObjectIdentity, ObjectIndexData};
+use crate::log::audiences::{named_keys, roster_terms};
+use crate::log::records::{LeafMaker, record};
+use crate::membership::MembershipSnapshot;
+use crate::publish::derived::{parents_of_views, share_with};
+use crate::publish::limits::DELIVERY_BYTES_MAX;
+use crate::publish::supersede::notices::{SupersessionNotice, notice_key};
+use crate::publish::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
+
+/// With at least this many values, a second thread indexes the object while the first hashes and encrypts it.
+const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
+
+/// The leaves of one object, ready for one append.
+#[derive(Default)]
+pub(in crate::publish) struct ObjectLeaves {
+    /// The RELEASE decision record, followed by the key grants and per-recipient views.
+    pub(in crate::publish) leaves: Vec<NewLeaf>,
+    pub(in crate::publish) views: Vec<PublishedViewLeaf>,
+    /// Audience keys that these leaves grant.
+    pub(in crate::publish) granted: Vec<Arc<AudienceKey>>,
+}
+
+impl ObjectLeaves {
+    /// Total size of the envelopes and local copies awaiting the append.
+    pub(in crate::publish) fn bytes(&self) -> u64 {
+        let leaf_bytes = |leaf: &NewLeaf| {
+            leaf.envelope.as_ref().map_or(0, SpooledBytes::len)
+                + leaf.object.as_ref().map_or(0, |object| object.payload.len())
+        };
+        self.leaves.iter().map(leaf_bytes).sum()
+    }
+
+    /// Discards the new audience keys after a failure. Their grants never reach the log, and must not count against the hourly limit.
+    pub(in crate::publish) fn forget_granted_keys(&self, service: &Publisher) {
+        for key in &self.granted {
+            service.log.audiences.forget(key);
+        }
+    }
+}
+
+/// Builds and encrypts the leaves of one object without logging them. `has_versions` is true if the store already knows its UUID.
+pub(in crate::publish) fn make(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    maker: &LeafMaker<'_>,
+    planned: &PlannedPublish,
+    has_versions: bool,
+) -> Result<ObjectLeaves, PublishError> {
+    if planned.history.is_some() {
+        // The local copy of the earlier release stays the only one.
+        return leaves_of(service, snapshot, maker, planned, &content_of(service, planned, has_versions)?);
+    }
+
+    let object = &planned.parsed.object;
+    let identity =
+        ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
+    let build_index = || service.catalog.index_units(identity, &object.units);
+
+    thread::scope(|scope| {
+        // A large object is indexed on a second thread, while this one hashes and encrypts it.
+        let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
+        let indexer = if is_large { thread::Builder::new().spawn_scoped(scope, build_index).ok() } else { None };
+        let finish_index = || match indexer {
+            Some(indexer) => indexer.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+            None => build_index(),
+        };
+
+        let source = content_of(service, planned, has_versions)?;
+        let mut append = leaves_of(service, snapshot, maker, planned, &source)?;
+
+        // The local copy is stored together with the RELEASE leaf, which is the first.
+        let own_copy =
+            own_object(service, object, &source, finish_index).inspect_err(|_| append.forget_granted_keys(service))?;
+        if let Some(release) = append.leaves.first_mut() {
+            release.object = Some(own_copy);
+        }
+        Ok(append)
+    })
+}
+
+/// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
+pub(in crate::publish) fn add_notice(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    maker: &LeafMaker<'_>,
+    notice: &SupersessionNotice,
+    append: &mut ObjectLeaves,
+) -> Result<(), PublishError> {
+    let SupersessionNotice { held, planned } = notice;
+    let source = content_of(service, planned, false)?;
+    let mut notice_leaves = leaves_of(service, snapshot, maker, planned, &source)?;
+
+    let keys = notice_leaves.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
+    for (key, view) in keys.zip(&planned.plan.views) {
+        *key = notice_key(&planned.plan.object, *held, &view.hubs);
+    }
+
+    append.leaves.append(&mut notice_leaves.leaves);
+    append.granted.append(&mut notice_leaves.granted);
+    Ok(())
+}
+
+/// Builds the RELEASE leaf, which records the policy decision, and then the encrypted leaves of each view.
+fn leaves_of(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    maker: &LeafMaker<'_>,
+    planned: &PlannedPublish,
+    source: &ViewSource<'_>,
+) -> Result<ObjectLeaves, PublishError> {
+    // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
+    let release = release_leaf(service, maker, snapshot, planned)?;
+    let strictest = planned.parsed.object.strictest_marking();
+    let audit = PublishAudit { release: release.entry.leaf.commitment, strictest };
+    let mut append = ObjectLeaves { leaves: vec![release], ..ObjectLeaves::default() };
+
+    let parents = parents_of_views(service, planned)?;
+    let builder = ViewBuilder { service, snapshot, maker, planned, source, audit, parents };
+    for (number, view) in planned.plan.views.iter().enumerate() {
+        if let Err(error) = builder.add_view(number, view, &mut append) {
+            append.forget_granted_keys(service);
+            return Err(error);
+        }
+    }
+    Ok(append)
+}
+
+/// What the views of one release have in common.
+struct ViewBuilder<'a> {
+    service: &'a Publisher,
+    snapshot: &'a MembershipSnapshot,
+    maker: &'a LeafMaker<'a>,
+    planned: &'a PlannedPublish,
+    source: &'a ViewSource<'a>,
+    audit: PublishAudit,
+    /// The inputs that each view may name, in plan order.
+    parents: Vec<BTreeSet<ParentRef>>,
+}
+
+impl ViewBuilder<'_> {
+    /// Encrypts a view and adds its leaf, after a key grant if its audience is new.
+    fn add_view(&self, number: usize, view: &PlannedView, append: &mut ObjectLeaves) -> Result<(), PublishError> {
+        let Self { service, snapshot, maker, planned, .. } = *self;
+        let content = self.build_content(number, view)?;
+
+        let leaf = match view.carriage {
+            DeliveryMode::Audience => {
+                let audience =
+                    service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
+                if let Some(grant_leaf) = audience.grant {
+                    append.granted.push(audience.key.clone());
+                    append.leaves.push(grant_leaf);
+                }
+                announced_view(service, maker, view, content, &audience.key)?
+            }
+            DeliveryMode::Direct => direct_view(maker, snapshot, view, content)?,
+        };
+
+        let bytes = leaf.envelope.as_ref().map_or(0, SpooledBytes::len);
+        append.views.push(PublishedViewLeaf { view: number, position: append.leaves.len(), bytes });
+        append.leaves.push(NewLeaf { publish_key: Some(publish_key(&planned.parsed.object, view)), ..leaf });
+        Ok(())
+    }
+
+    /// Builds the plaintext of a view: the units that its hubs may have, and its metadata.
+    fn build_content(&self, number: usize, view: &PlannedView) -> Result<ViewContent<'_>, PublishError> {
+        let Self { service, snapshot, planned, source, .. } = *self;
+        let object = &planned.parsed.object;
+        let schema = service.catalog.formats.schema(&object.media_type);
+
+        let mut payload = source.cut(snapshot, &view.payload_filter_in(schema, object))?;
+        let patch = patch_for(service, snapshot, planned, view, &payload);
+        if let Some(smaller) = patch.or_else(|| compress(snapshot, object, view, &payload)) {
+            payload = OutgoingView::Bytes(Cow::Owned(smaller));
+        }
+
+        let share = source.share(object, view.marking.clone());
+        let share = match planned.history.as_deref() {
+            Some((history, _)) => history.encode_share(share),
+            None => share_with(share, self.parents.get(number)),
+        };
+        Ok(ViewContent { share, audit: self.audit.to_bytes(), payload })
+    }
+}
+
+/// Compresses an announced view of an IntelMQ batch. Other objects are sent again with each edit, which would let a contributor probe
+/// their content by the sizes of the envelopes.
+fn compress(
+    snapshot: &MembershipSnapshot,
+    object: &CtiObject,
+    view: &PlannedView,
+    payload: &OutgoingView<'_>,
+) -> Option<Vec<u8>> {
+    let applies = object.media_type == INTELMQ_MEDIA_TYPE
+        && matches!(view.carriage, DeliveryMode::Audience)
+        && snapshot.roster.body().allows_compact_views()
+        && compressed::VIEW_BYTES.contains(&payload.payload_bytes());
+    if !applies {
+        return None;
+    }
+
+    match payload {
+        OutgoingView::View(view) => compressed::compress(&view.to_bytes()),
+        OutgoingView::Bytes(bytes) => compressed::compress(bytes),
+    }
+}
+
+struct ViewContent<'v> {
+    share: Vec<u8>,
+    audit: Vec<u8>,
+    payload: OutgoingView<'v>,
+}
+
+fn announced_view(
+    service: &Publisher,
+    maker: &LeafMaker<'_>,
+    view: &PlannedView,
+    content: ViewContent<'_>,
+    key: &AudienceKey,
+) -> Result<NewLeaf, PublishError> {
+    let record = record(content.share, content.audit)?;
+    let draft = maker.draft(view.relay.into(), &record.opening, &content.payload);
+    let mut body = service.store.envelopes.spool()?;
+    let header = encrypt_for_audience(&draft, key, &mut body)?;
+    Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
+}
+
+/// A per-recipient view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
+fn direct_view(
+    maker: &LeafMaker<'_>,
+    snapshot: &MembershipSnapshot,
+    view: &PlannedView,
+    content: ViewContent<'_>,
+) -> Result<NewLeaf, PublishError> {
+    let record = record(content.share, content.audit)?;
+    let (period, keys) = named_keys(snapshot, &view.hubs, maker.time)?;
+    let draft = maker.draft(RelayScope::Nobody, &record.opening, &content.payload);
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
+    if body.len() as u64 > DELIVERY_BYTES_MAX {
+        return Err(PublishError::DirectTooLarge(body.len()));
+    }
+    Ok(maker.direct(record, &header, body, &view.hubs))
+}
+
+/// Builds the private RELEASE leaf, from which an auditor can replay the policy decision of a plan.
+fn release_leaf(
+    service: &Publisher,
+    maker: &LeafMaker<'_>,
+    snapshot: &MembershipSnapshot,
+    planned: &PlannedPublish,
+) -> Result<NewLeaf, PublishError> {
+    let plan = &planned.plan;
+    let mut audit = plan.audit.to_record(planned.interventions())?;
+
+    // If an import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
+    let has_room = audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX;
+    if let Some(foreign) = &planned.foreign
+        && plan.views.is_empty()
+        && has_room
+    {
+        cresset_federation::add_kept_share(&mut audit, foreign.view.share());
+    }
+
+    // Add what a restored hub needs to rebuild its rows from the log.
+    if let Some((history, _)) = planned.history.as_deref() {
+        history.add_to_table(&mut audit)?;
+    } else {
+        logged_owner::add_to_table(service, planned, &mut audit)?;
+        input_leaves::add_to_table(service, planned, &mut audit)?;
+    }
+
+    let share = ReleaseShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        uuid: plan.object,
+        version: plan.version,
+        roster_version: snapshot.roster.version(),
+        roster_digest: snapshot.roster.digest(),
+        bundles: plan.audit.bundles.clone(),
+        views: u32::try_from(plan.views.len()).unwrap_or(u32::MAX),
+        audit_digest: sha256(&[&audit]),
+    };
+    let leaf = maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?));
+    Ok(NewLeaf { publish_key: planned.history.as_deref().map(|(_, key)| *key), ..leaf })
+}
+
+/// Builds the complete, verifiable and indexed local copy.
+fn own_object(
+    service: &Publisher,
+    object: &CtiObject,
+    source: &ViewSource<'_>,
+    finish_index: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
+) -> Result<NewObject, PublishError> {
+    let strictest = object.strictest_marking();
+
+    // A local object is stored with all its units, an imported one as the view that this hub accepted.
+    let (share, full_view, units, verified) = match source {
+        ViewSource::Tree(tree) => {
+            let share = source.share(object, strictest.clone());
+            let full_view = tree.full_view();
+            let verified = service.catalog.proven.note_digested(&full_view, &share);
+            (share, OutgoingView::View(full_view), &object.units, verified)
+        }
+        ViewSource::Foreign(foreign) => (
+            foreign.view.share().clone(),
+            OutgoingView::Bytes(Cow::Borrowed(foreign.payload.as_slice())),
+            foreign.view.units(),
+            Some(foreign.digest),
+        ),
+    };
+
+    let reference = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
+    let full_view = full_view.within_limit()?;
+    let mut writer = service.store.objects.view_writer(&reference)?;
+    stored_view::write_front(&share.to_bytes(), full_view.payload_bytes(), &mut writer)
+        .map_err(StoreError::of_stream)?;
+    full_view.write_to(&mut writer).map_err(StoreError::of_stream)?;
+
+    let record = ObjectRecord {
+        object: reference,
+        origin: service.me,
+        standing: ObjectStatus::Own,
+        stored: service.log.now(),
+        object_root: share.object_root,
+        header: None,
+        format: object.media_type.clone(),
+        title: String::new(),
+        marking: codec::encode(&strictest),
+        units: object.units.len() as u64,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: strictest.destroy_by,
+    };
+    let payload = writer.finish(units, None)?;
+    Ok(service.catalog.new_indexed_object(record, finish_index()?, payload, verified))
+}
+
+/// The idempotency key, over object, version, units and recipients.
+pub(in crate::publish) fn publish_key(object: &CtiObject, view: &PlannedView) -> PublishKey {
+    let hubs: BTreeSet<&HubId> = view.hubs.iter().collect();
+    let mut bytes = object.uuid.0.to_vec();
+    bytes.extend_from_slice(&object.version.0.to_be_bytes());
+    view.units.iter().for_each(|unit| bytes.extend_from_slice(&unit.to_be_bytes()));
+    hubs.iter().for_each(|hub| bytes.extend_from_slice(&hub.0));
+    bytes.extend_from_slice(&object.native_digest);
+    PublishKey(domain::NATIVE.digest(&[b"publish", &bytes]))
+}

@@ -1,0 +1,197 @@
+//! Sends views as patches, and rebuilds the whole view for a recipient without the base (`protocol-spec/24-patches.md`).
+//!
+//! Earlier views are not stored. Each follows from the local copy, its seed and the decision table of its release.
+
+use std::ops::RangeInclusive;
+
+use cresset_crypto::envelope::Payload;
+use cresset_interop::ParsedObject;
+use cresset_policy::plan::{DeliveryMode, PlannedView};
+use cresset_policy::{Lane, ReleaseAudit};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+
+use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::views::ReleasedView;
+use crate::log::erasures::version_at;
+use crate::membership::MembershipSnapshot;
+use crate::order::PublishParameters;
+use crate::publish::plan::planner::Planner;
+use crate::publish::versions::stored::stored_object;
+use crate::publish::{PlannedPublish, PublishError, Publisher};
+
+/// Sizes of views that may be patched. A smaller one fits into an announcement. A larger one is streamed, whereas a patch needs
+/// both views in memory.
+const PATCHED_BYTES: RangeInclusive<u64> = (16 << 10)..=(48 << 20);
+/// An object's life is divided into periods of this length, and each begins with a whole view. Relays keep it a day longer.
+const CHAIN_SECONDS: u64 = 6 * 86_400;
+
+/// The patch to send in place of a view's payload, if one is allowed and at most half as large.
+pub(in crate::publish) fn patch_for(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    planned: &PlannedPublish,
+    view: &PlannedView,
+    payload: &impl Payload,
+) -> Option<Vec<u8>> {
+    let is_allowed = snapshot.roster.body().allows_compact_views()
+        && view.carriage == DeliveryMode::Audience
+        && planned.plan.audit.situation.lane == Lane::Normal
+        && planned.history.is_none()
+        && planned.foreign.is_none();
+    if !is_allowed || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
+        return None;
+    }
+
+    // Nobody relays a superseded base, so a hub that was away could not use the patch.
+    if let Some(superseded) = &planned.superseded
+        && view.hubs.iter().any(|hub| superseded.was_given_to(hub))
+    {
+        return None;
+    }
+
+    let (base, base_payload) = match find_base(service, &planned.parsed.object, &view.hubs) {
+        Ok(base) => base?,
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the earlier version; sending a whole view");
+            return None;
+        }
+    };
+
+    let mut whole = Vec::with_capacity(usize::try_from(payload.payload_bytes()).ok()?);
+    payload.write_to(&mut whole).ok()?;
+    let patch = Patch::between(base, &base_payload, &whole)?.to_bytes();
+    if patch.len() > PATCH_BYTES_MAX.min(whole.len() / 2) {
+        return None;
+    }
+    Some(patch)
+}
+
+/// The view of the preceding version that went to exactly these hubs, with its payload.
+fn find_base(
+    service: &Publisher,
+    object: &CtiObject,
+    hubs: &[HubId],
+) -> Result<Option<(PatchBase, Vec<u8>)>, PublishError> {
+    let copies = own_versions(&service.catalog, &object.uuid)?;
+    let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return Ok(None) };
+
+    let first_released = released_at(service, first)?;
+    let period = |time: UnixSeconds| time.0.saturating_sub(first_released.0) / CHAIN_SECONDS;
+    let continues_chain = last.object.log == service.log.id
+        && last.object.version < object.version
+        && period(released_at(service, last)?) == period(service.log.now());
+    if !continues_chain {
+        return Ok(None);
+    }
+
+    let Some(sent) = SentView::find(service, last, |view| view.hubs.iter().eq(hubs))? else { return Ok(None) };
+    let base = PatchBase { version: last.object.version, index: sent.index };
+    Ok(sent.payload(service)?.map(|payload| (base, payload)))
+}
+
+/// The time of a copy's leaf. The copy becomes visible just before that leaf does.
+fn released_at(service: &Publisher, copy: &ObjectRecord) -> Result<UnixSeconds, StoreError> {
+    let ObjectRef { log, index, .. } = copy.object;
+    let entry = service.store.logs.entries(&log, index.0..index.0 + 1)?.pop();
+    Ok(entry.map_or(copy.stored, |entry| entry.leaf.time))
+}
+
+/// The payload of the view at a leaf of this hub, if it went to `hub` and the policy in force would still release it there.
+pub(crate) fn whole_view(
+    service: &Publisher,
+    hub: HubId,
+    log: &LogId,
+    index: LeafIndex,
+) -> Result<Option<Vec<u8>>, PublishError> {
+    let Some((uuid, version)) = version_at(&service.store, log, index)? else { return Ok(None) };
+    let is_wanted = |view: &ReleasedView| view.leaf.log == *log && view.leaf.index == index && view.hubs.contains(&hub);
+    for copy in own_versions(&service.catalog, &uuid)?.iter().filter(|copy| copy.object.version == version) {
+        if let Some(sent) = SentView::find(service, copy, is_wanted)? {
+            return if sent.is_still_allowed(service, hub)? { sent.payload(service) } else { Ok(None) };
+        }
+    }
+    Ok(None)
+}
+
+/// An announced view of a local version that is neither withdrawn nor expired.
+struct SentView {
+    copy: ObjectRef,
+    /// Its PUBLISH leaf.
+    index: LeafIndex,
+    object: CtiObject,
+    seed: AttributeSeed,
+    table: ReleaseAudit,
+    plan: PlannedView,
+}
+
+impl SentView {
+    /// Finds the announced view of a copy that `is_wanted` selects, with all that is needed to build it again.
+    fn find(
+        service: &Publisher,
+        copy: &ObjectRecord,
+        is_wanted: impl Fn(&ReleasedView) -> bool,
+    ) -> Result<Option<Self>, PublishError> {
+        if copy.standing != ObjectStatus::Own || copy.retain_until.is_some_and(|time| time <= service.log.now()) {
+            return Ok(None);
+        }
+
+        let catalog = &service.catalog;
+        let leaf = catalog.views_of(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
+        let (Some(leaf), Some(table)) = (leaf, release_table(catalog, copy)?) else { return Ok(None) };
+        if is_retracted(service, &leaf)? {
+            return Ok(None);
+        }
+
+        let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
+        let Some(object) = stored_object(service, &view, &table) else { return Ok(None) };
+        let Some(seed) = view.seed().cloned() else { return Ok(None) };
+        let plan = table.planned_views(&object)?.into_iter().find(|plan| leaf.hubs.iter().eq(&plan.hubs));
+        Ok(plan.map(|plan| Self { copy: copy.object, index: leaf.leaf.index, object, seed, table, plan }))
+    }
+
+    fn payload(&self, service: &Publisher) -> Result<Option<Vec<u8>>, PublishError> {
+        let object = &self.object;
+        let keep = self.plan.payload_filter_in(service.catalog.formats.schema(&object.media_type), object);
+        let is_full = object.units.iter().enumerate().all(|(number, unit)| {
+            keep(number, &unit, None) && unit.attributes.iter().all(|field| keep(number, &unit, Some(field)))
+        });
+        if is_full {
+            // The local copy has these very bytes, which saves hashing the tree.
+            return Ok(service.catalog.payload_if_readable(&self.copy)?);
+        }
+        let tree = AttributeTree::build(object, self.seed.clone())?;
+        Ok(Some(tree.view_attributes(&keep)?.to_bytes()))
+    }
+
+    /// Whether a release with the same addressing would now give `hub` at least this view.
+    fn is_still_allowed(&self, service: &Publisher, hub: HubId) -> Result<bool, PublishError> {
+        let snapshot = service.membership.snapshot();
+        let engine = service.policy.for_release(&snapshot)?;
+        let planner = Planner::new(service, &snapshot, &engine, &PublishParameters::default())?;
+        let mut parameters = PublishParameters::of(&self.table, None);
+        parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
+
+        let mut object = self.object.clone();
+        engine.label(&mut object);
+        let current_plan = planner.plan(ParsedObject { object, warnings: Vec::new() }, &parameters)?.plan;
+        let Some(view) = current_plan.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
+
+        let is_covered = |unit: &u32| {
+            let before = self.plan.obligations.get(unit);
+            view.units.binary_search(unit).is_ok()
+                && view.obligations.get(unit).is_none_or(|duties| before.is_some_and(|before| duties.is_subset(before)))
+        };
+        let lacks_approval = current_plan.audit.needs_second_person() && self.table.approval.is_none();
+        Ok(!lacks_approval && self.plan.units.iter().all(is_covered))
+    }
+}
+
+/// A withdrawal erases the envelope, also if it concerns only some hubs and the local copy stays.
+fn is_retracted(service: &Publisher, view: &ReleasedView) -> Result<bool, StoreError> {
+    view.envelope.map_or(Ok(true), |digest| service.store.envelopes.is_erased(&digest))
+}

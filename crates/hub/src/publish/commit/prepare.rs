@@ -1,0 +1,302 @@
+//! The last checks on a planned object, and the leaves that the log gets for it. Nothing is logged here.
+
+use cresset_policy::plan::DeliveryMode;
+use cresset_protocol::ids::LeafIndex;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::own_log::PublishKey;
+use parking_lot::MutexGuard;
+
+use super::leaves::{ObjectLeaves, add_notice, make, publish_key};
+use super::pipeline::WriterState;
+use super::redelivery;
+use crate::log::records::LeafMaker;
+use crate::membership::MembershipSnapshot;
+use crate::order::PublishParameters;
+use crate::publish::intake::reformatted::adopt_stored_digest;
+use crate::publish::plan::{repeat, suppressed};
+use crate::publish::supersede::notices::{self, SupersessionNotice};
+use crate::publish::supersede::restriction;
+use crate::publish::{PlannedPublish, PublishError, Publisher, derived};
+
+/// What the log needs for a plan that has passed its checks.
+pub(in crate::publish) enum PrepareOutcome {
+    /// It releases nothing and replaces nothing.
+    Nothing,
+    /// The same version already went to the same hubs, at this log index if known.
+    Repeated(Option<LeafIndex>),
+    /// These leaves, in one append.
+    Append(ObjectLeaves),
+    /// An audience has no key yet, and the caller did not allow a key grant.
+    NeedsGrant,
+}
+
+/// Held from the grant of an audience key until the writer responds, so that nobody uses a key whose grant is not durable.
+pub(in crate::publish) type GrantLock<'a> = MutexGuard<'a, ()>;
+
+/// Whether [`prepare_append`] may grant new audience keys.
+pub(in crate::publish) enum KeyGrants<'slot, 'a> {
+    Forbidden,
+    /// If a key must be granted, the lock is left here.
+    Allowed(&'slot mut Option<GrantLock<'a>>),
+}
+
+/// An earlier publish of the same object to the same hubs.
+#[derive(Clone, Copy)]
+struct PreviousPublish {
+    /// Its first view, unless that still waits for the log.
+    leaf: Option<LeafIndex>,
+}
+
+/// How a plan relates to what this hub has published before.
+struct LogChanges {
+    previous: Option<PreviousPublish>,
+    /// The store knows the object's UUID.
+    has_versions: bool,
+    /// The version itself needs leaves.
+    logs_version: bool,
+    /// The publish is a repeat, but its direct views can be delivered again only by a new release.
+    is_released_again: bool,
+    /// For hubs that are left with an earlier version.
+    notices: Vec<SupersessionNotice>,
+}
+
+/// Checks that a plan may still be executed, and builds its log leaves.
+pub(in crate::publish) fn prepare_append<'a>(
+    service: &'a Publisher,
+    writer: WriterState,
+    planned: &mut PlannedPublish,
+    parameters: &PublishParameters,
+    grants: KeyGrants<'_, 'a>,
+) -> Result<PrepareOutcome, PublishError> {
+    let snapshot = service.membership.snapshot();
+    check_membership(service, &snapshot, planned)?;
+    if writer == WriterState::Stuck {
+        return Err(PublishError::WriterStuck);
+    }
+    suppressed::check(planned)?;
+
+    let changes = find_log_changes(service, planned, parameters)?;
+    if !changes.logs_version && changes.notices.is_empty() {
+        return finish_without_append(service, planned, changes.previous);
+    }
+
+    // Approval and quality matter only for content that leaves this hub.
+    if changes.logs_version && !planned.plan.releases_nothing() {
+        check_second_person(service, planned)?;
+        check_quality(service, planned)?;
+    }
+
+    // Each group of hubs that shares an announced view needs an audience key.
+    let audiences = &service.log.audiences;
+    let maker = service.log.maker(parameters.urgent);
+    let notice_views = changes.notices.iter().flat_map(|notice| &notice.planned.plan.views);
+    let views = planned.plan.views.iter().chain(notice_views);
+    let hub_groups = views.filter(|view| view.carriage == DeliveryMode::Audience).map(|view| view.hubs.as_slice());
+    if let KeyGrants::Allowed(grant_lock) = grants {
+        *grant_lock = audiences.reserve(&snapshot, service.me, maker.time, hub_groups);
+    } else if !audiences.are_in_force(&snapshot, service.me, maker.time, hub_groups) {
+        return Ok(PrepareOutcome::NeedsGrant);
+    }
+
+    let append = build_append(service, &snapshot, &maker, planned, &changes)?;
+
+    // Check again, because the membership may have changed while a large object was encrypted.
+    let membership_check = check_membership(service, &service.membership.snapshot(), planned);
+    if let Err(error) = membership_check.and_then(|()| derived::record(service, planned)) {
+        append.forget_granted_keys(service);
+        return Err(error);
+    }
+    Ok(PrepareOutcome::Append(append))
+}
+
+/// Compares a plan with the stored versions of its object, and fails if it conflicts with them.
+///
+/// Records in the plan who holds earlier versions. For a repeated publish, queues its direct deliveries again.
+fn find_log_changes(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    parameters: &PublishParameters,
+) -> Result<LogChanges, PublishError> {
+    let mut previous = find_previous_publish(service, planned)?;
+    let releases_nothing = planned.plan.releases_nothing();
+
+    // Read the records once: most objects of a feed are new, and each lookup costs a seek.
+    let mut records = service.store.catalog.object_records(&planned.plan.object)?;
+    let has_versions = !records.is_empty();
+    records.retain(|record| record.origin == service.me);
+    if !records.is_empty() {
+        check_author(service, planned)?;
+    }
+    check_not_withdrawn(planned, &records)?;
+
+    // A file that differs from the stored version only in formatting is a repeat too.
+    let is_from_document = planned.foreign.is_none() && planned.history.is_none();
+    let may_be_reformatted = has_versions && previous.is_none() && !releases_nothing && is_from_document;
+    if may_be_reformatted && adopt_stored_digest(service, &mut planned.parsed.object)? {
+        previous = find_previous_publish(service, planned)?;
+    }
+
+    let supersession = notices::examine(service, planned, parameters)?;
+    planned.has_unknown_holders = supersession.has_unknown_holders;
+    planned.earlier = supersession.holders;
+    if has_versions {
+        repeat::check(service, planned)?;
+        planned.remaining_holders = repeat::remaining_holders(service, planned)?;
+    }
+
+    // Deliver only the newest version again: a restored recipient must not get an outdated one without its successor.
+    let is_newest = records.iter().all(|record| record.object.version <= planned.plan.version);
+    let is_released_again = previous.is_some() && is_newest && !redelivery::repeat_plan(service, planned)?;
+
+    let logs_version = if releases_nothing { supersession.keep } else { previous.is_none() || is_released_again };
+    Ok(LogChanges { previous, has_versions, logs_version, is_released_again, notices: supersession.notices })
+}
+
+/// Completes a plan that adds nothing to the log.
+fn finish_without_append(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    previous: Option<PreviousPublish>,
+) -> Result<PrepareOutcome, PublishError> {
+    match previous {
+        Some(PreviousPublish { leaf }) => {
+            // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
+            derived::record(service, planned)?;
+            Ok(PrepareOutcome::Repeated(leaf))
+        }
+        None if planned.keep_at_home => Ok(PrepareOutcome::Repeated(None)),
+        None => Ok(PrepareOutcome::Nothing),
+    }
+}
+
+/// Builds the leaves of a version, of its "superseded" notices, and those that end earlier views.
+///
+/// They go into one append, so that a crash cannot separate them.
+fn build_append(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    maker: &LeafMaker<'_>,
+    planned: &mut PlannedPublish,
+    changes: &LogChanges,
+) -> Result<ObjectLeaves, PublishError> {
+    if changes.logs_version && changes.has_versions {
+        restriction::examine(service, planned)?;
+    }
+    let supersessions = restriction::leaves_with(service, planned)?;
+
+    let mut append = ObjectLeaves::default();
+    if changes.logs_version {
+        append = make(service, snapshot, maker, planned, changes.has_versions)?;
+    }
+    if changes.is_released_again
+        && let Some(release) = append.leaves.first_mut()
+    {
+        // The writer drops an append whose idempotency keys are all known, so give it a new one.
+        release.publish_key = Some(PublishKey(release.entry.leaf.hash().0));
+    }
+
+    for notice in &changes.notices {
+        match add_notice(service, snapshot, maker, notice, &mut append) {
+            Ok(()) => {}
+            Err(error) if append.leaves.is_empty() => return Err(error),
+            // A failed notice must not block the version. It is retried as a missed update.
+            Err(error) => {
+                tracing::warn!(%error, "holders of an earlier version cannot be notified");
+                for holders in planned.earlier.iter_mut().filter(|holders| holders.version == notice.held) {
+                    holders.notified = false;
+                }
+            }
+        }
+    }
+
+    append.leaves.extend(supersessions);
+    Ok(append)
+}
+
+/// Like [`prepare_append`], for a notice alone. Key grants are allowed.
+pub(in crate::publish) fn prepare_notice<'a>(
+    service: &'a Publisher,
+    notice: &SupersessionNotice,
+    grant_lock: &mut Option<GrantLock<'a>>,
+) -> Result<PrepareOutcome, PublishError> {
+    let snapshot = service.membership.snapshot();
+    check_membership(service, &snapshot, &notice.planned)?;
+
+    let maker = service.log.maker(false);
+    let announced = notice.planned.plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience);
+    let hub_groups = announced.map(|view| view.hubs.as_slice());
+    *grant_lock = service.log.audiences.reserve(&snapshot, service.me, maker.time, hub_groups);
+
+    let mut append = ObjectLeaves::default();
+    add_notice(service, &snapshot, &maker, notice, &mut append)?;
+    Ok(PrepareOutcome::Append(append))
+}
+
+/// Fails if this hub has withdrawn the planned version.
+fn check_not_withdrawn(planned: &PlannedPublish, own_records: &[ObjectRecord]) -> Result<(), PublishError> {
+    let version = planned.plan.version;
+    if own_records.iter().any(|record| record.object.version == version && record.standing == ObjectStatus::Withdrawn) {
+        return Err(PublishError::Withdrawn { uuid: planned.plan.object.hyphenated(), version });
+    }
+    Ok(())
+}
+
+/// Only an import may update an imported object, and an import may not update a locally authored one.
+fn check_author(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+    let uuid = planned.plan.object;
+    match (service.catalog.is_imported(&uuid)?, planned.foreign.is_some()) {
+        (true, false) => Err(PublishError::Imported { uuid: uuid.hyphenated() }),
+        (false, true) => {
+            Err(PublishError::ForeignObject { uuid: uuid.hyphenated(), owner: service.log.origin.domain().to_owned() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails if policy requires a second person and none has approved exactly this release.
+pub(crate) fn check_second_person(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+    planned.plan.audit.check_approval().map_err(|fault| {
+        let rules = planned.plan.audit.second_person_rules(&service.policy.current());
+        PublishError::SecondPerson { fault, rules: rules.iter().map(|rule| rule.words.clone()).collect() }
+    })
+}
+
+/// Fails if the object lacks something that this hub's quality checks require.
+pub(crate) fn check_quality(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+    match service.checks.refusal(&planned.quality) {
+        Some(missing) => Err(PublishError::Incomplete(missing)),
+        None => Ok(()),
+    }
+}
+
+/// Fails if releases are halted, or if the roster or a recipient's status has changed since planning.
+fn check_membership(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    planned: &PlannedPublish,
+) -> Result<(), PublishError> {
+    // An emergency stop must not prevent this hub from applying a stricter label locally.
+    if !planned.plan.releases_nothing() {
+        service.log.may_log_release().map_err(PublishError::Halted)?;
+    }
+
+    let mut recipients = planned.plan.views.iter().flat_map(|view| &view.hubs);
+    if snapshot.roster.digest() != planned.roster || !recipients.all(|hub| snapshot.may_receive(hub)) {
+        return Err(PublishError::RosterChanged);
+    }
+    Ok(())
+}
+
+/// Looks for an earlier publish of all the plan's views, which then need not be encrypted again.
+fn find_previous_publish(
+    service: &Publisher,
+    planned: &PlannedPublish,
+) -> Result<Option<PreviousPublish>, PublishError> {
+    let mut previous = None;
+    for view in &planned.plan.views {
+        let key = publish_key(&planned.parsed.object, view);
+        let Some(state) = service.store.publish_state(&key)? else { return Ok(None) };
+        previous.get_or_insert(PreviousPublish { leaf: state.index });
+    }
+    Ok(previous)
+}

@@ -1,0 +1,75 @@
+//! Delivers the direct views of a repeated publish again, because a recipient may have lost them in a restore and cannot fetch them.
+//! A recipient that has a view acknowledges it and stores nothing.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::DeliveryMode;
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::queues::Delivery;
+
+use super::leaves::publish_key;
+use crate::log::outbox;
+use crate::publish::{PlannedPublish, Publisher};
+
+/// Queues the direct views of a plan that was executed before. Returns `false` if that takes a new release.
+pub(in crate::publish) fn repeat_plan(service: &Publisher, planned: &PlannedPublish) -> Result<bool, StoreError> {
+    for view in planned.plan.views.iter().filter(|view| view.carriage == DeliveryMode::Direct) {
+        // A view without a leaf still waits for the log, and so for its first delivery.
+        let Some((log, index)) = service.store.published_leaf(&publish_key(&planned.parsed.object, view))? else {
+            continue;
+        };
+        for hub in &view.hubs {
+            if !repeat(service, &log, index, *hub)? {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+/// [`repeat_plan`] for the release of a local copy, and for those of its recipients that are in `hubs`.
+pub(in crate::publish) fn repeat_copy(
+    service: &Publisher,
+    copy: &ObjectRecord,
+    hubs: &BTreeSet<HubId>,
+) -> Result<bool, StoreError> {
+    for view in service.catalog.views_of(copy)?.iter().filter(|view| view.is_direct) {
+        for hub in view.hubs.intersection(hubs) {
+            if !repeat(service, &view.leaf.log, view.leaf.index, *hub)? {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+/// Puts the direct view at a leaf into the outbox for a hub, unless it is there. Returns `false` if its envelope
+/// cannot be used again.
+fn repeat(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) -> Result<bool, StoreError> {
+    // Held until the delivery is queued, so that concurrent repeats queue it once.
+    let mut indexes = service.outbox_indexes.lock();
+    let waiting = indexes.entry(recipient).or_default().objects(&service.log, &recipient)?;
+    if waiting.iter().any(|(_, delivery)| delivery.index == Some(index)) {
+        return Ok(true);
+    }
+
+    let leaf = service.store.logs.entry(log, index)?.leaf;
+    let digest = HeaderDigest(leaf.binding.0);
+    let Some(header) = outbox::delivered_header(&service.log, &digest)? else { return Ok(false) };
+
+    // The recipient may have destroyed an earlier key.
+    let now = service.log.now();
+    let snapshot = service.membership.snapshot();
+    let key_period = |time| snapshot.roster.encryption_key_at(&recipient, time).map(|key| key.period);
+    if key_period(leaf.time) != key_period(now) || !service.store.envelopes.holds_envelope(&digest)? {
+        return Ok(false);
+    }
+
+    let delivery = Delivery { to: recipient, index: Some(index), body: header, attempts: 0, next_try: now };
+    let number = service.store.queues.put_delivery(&delivery)?;
+    indexes.entry(recipient).or_default().note_repeated(number);
+    service.log.outbox.notify_one();
+    Ok(true)
+}

@@ -1,9 +1,0 @@
-//! Named feeds: each edition of a list is a new version of one object.
-
-mod comparison;
-mod edition;
-mod replacement;
-mod suggestion;
-
-pub use edition::FeedPublisher;
-pub(super) use suggestion::suggest_feed;

@@ -1,0 +1,7 @@
+//! Keeps publishes that wait for a hold window or an embargo.
+
+pub(super) mod conflicts;
+pub mod embargo;
+pub mod queue;
+
+pub use queue::{HeldPublish, HoldError, document, list, pass, planned, undo};

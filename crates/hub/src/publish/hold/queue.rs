@@ -1,0 +1,335 @@
+//! The hold window: a publish is released when it is due, unless it is cancelled or its plan is out of date.
+//!
+//! Document and plan are persisted across restarts. A publish that cannot be released as planned stays listed with the reason.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_policy::plan::approval::Approver;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::StoreError;
+use cresset_provenance::large::NewPayload;
+use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
+use minicbor::{Decode, Encode};
+use parking_lot::MutexGuard;
+use thiserror::Error;
+use zeroize::Zeroizing;
+
+use crate::error::ServiceError;
+use crate::log::is_kept;
+pub use crate::publish::HoldCoordinator;
+use crate::publish::limits::HOLDS_MAX;
+use crate::publish::plan::saved_plan::plan_held;
+use crate::publish::plan::suppressed;
+use crate::publish::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute};
+
+/// Size limit for a queue entry, which is always smaller than its plan.
+const ENTRY_BYTES_MAX: usize = 32 << 20;
+/// Maximum delay after the due time. Operators would not expect a later release.
+const LATE_SECONDS_MAX: u64 = 3_600;
+const RETRY_SECONDS: u64 = 10;
+/// Maximum sleep, so that changes to the wall clock are noticed.
+const SLEEP_MAX: Duration = Duration::from_secs(30);
+
+/// A publish on hold, as listed. Its plan and document are stored separately.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct HeldPublish {
+    /// The objects, in the document's order.
+    #[n(0)]
+    pub objects: Vec<(ObjectUuid, ObjectVersion)>,
+    /// Hubs that will receive at least part of it.
+    #[n(1)]
+    pub hubs: BTreeSet<HubId>,
+    /// When it was published.
+    #[n(2)]
+    pub since: UnixSeconds,
+    /// When it is due.
+    #[n(3)]
+    pub due: UnixSeconds,
+    /// Unix user who published it.
+    #[n(4)]
+    pub publisher: Option<u32>,
+    /// Who approved the plan.
+    #[n(5)]
+    pub approvers: BTreeSet<Approver>,
+    /// Why it was not released. It is not retried.
+    #[n(6)]
+    pub refused: Option<String>,
+}
+
+/// Puts a planned document on hold.
+pub fn put(
+    service: &Publisher,
+    native: &[u8],
+    plan: ApprovedPlan,
+    window_s: u64,
+) -> Result<(QueueNumber, HeldPublish), PublishError> {
+    if service.store.queues.count(Queue::Hold, HOLDS_MAX)? >= HOLDS_MAX {
+        return Err(PublishError::HoldsFull);
+    }
+
+    let since = service.log.now();
+    let ApprovedPlan { file, publisher, approvers } = plan;
+    let due = UnixSeconds(since.0.saturating_add(window_s));
+    let tables = || file.objects.iter().map(|object| &object.table);
+    let objects = tables().map(|table| (table.object, table.version)).collect();
+    let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
+    let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
+
+    let entry = NewQueueEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
+    let numbers = service.store.queues.enqueue(Queue::Hold, vec![entry])?;
+    service.holds.changed.notify_one();
+    let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "hold" })?;
+    Ok((number, held))
+}
+
+/// The plan's length, the plan and the document, encrypted as one.
+fn pack(service: &Publisher, plan: &[u8], native: &[u8]) -> Result<NewPayload, StoreError> {
+    let length = (plan.len() as u64).to_be_bytes();
+    service.store.queues.new_document(Queue::Hold, &[&length, plan, native])
+}
+
+fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
+    let (length, rest) = packed.split_first_chunk::<8>()?;
+    let (plan, native) = rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)?;
+    Some((PlanFile::from_bytes(plan).ok()?, native))
+}
+
+/// The publishes on hold, oldest first.
+pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
+    let rows = service.store.queues.list(Queue::Hold, HOLDS_MAX)?;
+    rows.into_iter().map(|(number, entry)| Ok((number, codec::decode(&entry, ENTRY_BYTES_MAX)?))).collect()
+}
+
+/// The unfiltered document of a publish on hold; `None` if it is no longer on hold.
+pub fn document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
+    Ok(planned(service, number)?.map(|(_, document)| document))
+}
+
+/// The plan and unfiltered document of a publish on hold.
+pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanFile, Vec<u8>)>, StoreError> {
+    let packed = service.store.queues.document(Queue::Hold, number)?;
+    Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
+}
+
+/// Row written on each cancellation. It is journaled, so the hub detects a restore that undid one and calls [`stop_restored`].
+const LAST_CANCELLED: &str = "hold/last-cancelled";
+
+/// Cancels a publish before it is released.
+pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
+    let Some(_release_lock) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
+    let entry = service.store.queues.entry(Queue::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
+    let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
+
+    let writer = service.log.writer.status();
+    if held.due <= service.log.now() && writer.outstanding > 0 && !writer.halted {
+        // An attempted release may still be queued in the writer; the store shows it only once it is signed.
+        return Err(HoldError::GoingOut);
+    }
+
+    service.store.queues.remove(Queue::Hold, &[number])?;
+    service.store.cursors.set_cursor(LAST_CANCELLED, &codec::encode(&(number.0, held.due)))?;
+    Ok(held)
+}
+
+/// Cancels held publishes of withdrawn objects. One that also has other objects is marked as failed, so the operator notices.
+pub(crate) fn withhold(
+    service: &Publisher,
+    is_withdrawn: impl Fn(&(ObjectUuid, ObjectVersion)) -> bool,
+) -> Result<(), HoldError> {
+    let list_affected =
+        || Ok::<_, HoldError>(list(service)?.into_iter().filter(|(_, held)| held.objects.iter().any(&is_withdrawn)));
+
+    // Check before locking, so that an unrelated withdrawal does not wait for a release in progress.
+    if list_affected()?.next().is_none() {
+        return Ok(());
+    }
+
+    let _release_lock = service.holds.turn.lock();
+    for (number, mut held) in list_affected()? {
+        if held.objects.iter().all(&is_withdrawn) {
+            service.store.queues.remove(Queue::Hold, &[number])?;
+        } else {
+            held.refused = Some("one of its objects was withdrawn; publish the others again".to_owned());
+            service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&held))?;
+        }
+    }
+    Ok(())
+}
+
+/// Stops held publishes that were restored from a backup, because they may have been cancelled since.
+pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
+    const REASON: &str =
+        "it was restored from a backup and may have been cancelled since; publish it again if it is still wanted";
+    for (number, entry) in store.queues.list(Queue::Hold, HOLDS_MAX)? {
+        // A damaged entry is never released.
+        let Ok(mut held) = codec::decode::<HeldPublish>(&entry, ENTRY_BYTES_MAX) else { continue };
+        held.refused.get_or_insert_with(|| REASON.to_owned());
+        store.queues.replace_entry(Queue::Hold, number, &codec::encode(&held))?;
+    }
+    Ok(())
+}
+
+/// Releases each publish when it is due.
+pub async fn run(service: Arc<Publisher>) {
+    loop {
+        let next = cresset_tasks::block_in_place(|| pass(&service));
+        let pause = match next {
+            Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(SLEEP_MAX),
+            Ok(None) => SLEEP_MAX,
+            Err(error) => {
+                tracing::error!(%error, "publishes on hold cannot be read");
+                SLEEP_MAX
+            }
+        };
+        // A minimum pause, so that a stopped clock cannot make this loop spin.
+        let pause = pause.max(Duration::from_millis(200));
+        let _ = tokio::time::timeout(pause, service.holds.changed.notified()).await;
+    }
+}
+
+/// Releases what is due, and returns the next due time.
+pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
+    let mut next: Option<UnixSeconds> = None;
+    for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
+        let next_attempt = if held.due > service.log.now() { Some(held.due) } else { release(service, number, held)? };
+        next = next.into_iter().chain(next_attempt).min();
+    }
+    Ok(next)
+}
+
+/// Releases one publish, and returns the time of a retry if it needs one.
+fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
+    // The lock keeps cancellations out from here on, but one may have come since the queue was listed.
+    let _release_lock: MutexGuard<'_, ()> = service.holds.turn.lock();
+    if service.store.queues.entry(Queue::Hold, number)?.is_none() {
+        return Ok(None);
+    }
+
+    match execute_held(service, number, &held) {
+        Ok(()) => tracing::info!(number = number.0, "released a held publish"),
+        Err(HeldReleaseError::AlreadyHandled) => {
+            tracing::warn!(
+                number = number.0,
+                "a held publish was already released or cancelled before the database was restored"
+            )
+        }
+        Err(HeldReleaseError::Transient(reason)) => {
+            tracing::warn!(number = number.0, %reason, "cannot release a held publish yet; will retry");
+            return Ok(Some(UnixSeconds(service.log.now().0.saturating_add(RETRY_SECONDS))));
+        }
+        Err(HeldReleaseError::Permanent(reason)) => {
+            tracing::error!(number = number.0, %reason, "cannot release a held publish");
+
+            // It stays listed with the reason, so that the operator notices.
+            let refused = HeldPublish { refused: Some(reason), ..held };
+            service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&refused))?;
+            return Ok(None);
+        }
+    }
+
+    service.store.queues.remove(Queue::Hold, &[number])?;
+    Ok(None)
+}
+
+enum HeldReleaseError {
+    /// Already released or cancelled; the entry was restored from an older database.
+    AlreadyHandled,
+    /// Temporary; it is retried.
+    Transient(String),
+    /// Permanent; needs an operator's attention.
+    Permanent(String),
+}
+
+/// Plans a publish again at the end of its hold window, and executes it. The error says whether to retry.
+fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), HeldReleaseError> {
+    check_may_release(service, held)?;
+
+    let packed = load_packed_document(service, number)?;
+    let (file, native) =
+        unpack(&packed).ok_or_else(|| HeldReleaseError::Permanent("its plan cannot be read".to_owned()))?;
+    let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
+
+    // The roster, the policy or the suppression list may have changed during the window.
+    let (mut plans, parameters) = plan_held(service, native, &approved).map_err(fault)?;
+    suppressed::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
+
+    // Update review cases only at release, because a cancelled publish must not open or close any.
+    let resolved_cases =
+        suppressed::open_review_cases(service, native, &plans, &parameters, held.publisher).map_err(fault)?;
+
+    for outcome in execute(service, plans, &parameters) {
+        match outcome {
+            ExecutionOutcome::Published(published) if is_kept(&published.answer) => {}
+            ExecutionOutcome::Unreleased(_) => {}
+            ExecutionOutcome::Published(_) => {
+                return Err(HeldReleaseError::Transient("the log is not accepting entries at the moment".to_owned()));
+            }
+            ExecutionOutcome::Refused(planned, error) => {
+                tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
+                return Err(fault(error));
+            }
+        }
+    }
+
+    resolved_cases
+        .clear(&service.review, &BTreeSet::new())
+        .map_err(|error| HeldReleaseError::Transient(error.to_string()))
+}
+
+fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), HeldReleaseError> {
+    if service.log.now().0 > held.due.0.saturating_add(LATE_SECONDS_MAX) {
+        let reason = "it was due more than an hour ago, while this hub was down or unable to release";
+        return Err(HeldReleaseError::Permanent(reason.to_owned()));
+    }
+
+    service.first_contact.check(service.log.now()).map_err(|refusal| HeldReleaseError::Transient(refusal.message))?;
+    service.log.leaving.check().map_err(|refusal| HeldReleaseError::Permanent(refusal.message))
+}
+
+fn load_packed_document(service: &Publisher, number: QueueNumber) -> Result<Zeroizing<Vec<u8>>, HeldReleaseError> {
+    match service.store.queues.document(Queue::Hold, number) {
+        Ok(Some(packed)) => Ok(packed),
+        Ok(None) | Err(StoreError::Erased) => Err(HeldReleaseError::AlreadyHandled),
+        Err(error @ StoreError::DataKeys { .. }) => Err(HeldReleaseError::Permanent(error.to_string())),
+        Err(error) => Err(HeldReleaseError::Transient(error.to_string())),
+    }
+}
+
+fn fault(error: PublishError) -> HeldReleaseError {
+    let reason = error.to_string();
+    if error.is_passing() { HeldReleaseError::Transient(reason) } else { HeldReleaseError::Permanent(reason) }
+}
+
+/// Why the publishes on hold cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum HoldError {
+    /// No such publish is on hold.
+    #[error("no publish {0} is on hold")]
+    Gone(u64),
+    /// The release may be in progress.
+    #[error("the release may already be in progress")]
+    GoingOut,
+    /// An entry is damaged.
+    #[error("a publish on hold cannot be read")]
+    Codec(#[from] CodecError),
+    /// A database operation failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<HoldError> for ServiceError {
+    fn from(error: HoldError) -> Self {
+        match error {
+            HoldError::Store(error) => error.into(),
+            HoldError::GoingOut => Self::not_yet(error).hint("look at `cresset publish waiting` in a moment"),
+            HoldError::Gone(_) => Self::not_found_text(error.to_string())
+                .hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
+            HoldError::Codec(_) => Self::integrity(error.to_string()),
+        }
+    }
+}

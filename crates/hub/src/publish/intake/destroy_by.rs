@@ -1,0 +1,125 @@
+//! Sets an object's destroy-by time from the publish options or a retention class. The time becomes part of the marking, so
+//! recipients enforce it without knowing the class.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::fields::labels;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use crate::catalog::ownership::{own_versions, release_table};
+use crate::config::RetentionPeriod;
+use crate::error::ServiceError;
+use crate::order::{PublishParameters, destroy_by_of};
+use crate::publish::{PublishError, Publisher};
+
+/// The seconds of a retention class: one that the configuration names, or a period such as `90d`.
+pub(in crate::publish) fn period_of(
+    classes: &BTreeMap<String, RetentionPeriod>,
+    class: &str,
+) -> Result<u64, PublishError> {
+    let named = classes.iter().find(|(name, _)| name.eq_ignore_ascii_case(class)).map(|(_, period)| *period);
+    let period = named.or_else(|| RetentionPeriod::try_from(class.to_owned()).ok());
+    period.map(|period| period.0).ok_or_else(|| {
+        let mut known: Vec<&str> = classes.keys().map(String::as_str).collect();
+        known.push("a period such as 90d");
+        let class = class.escape_debug();
+        PublishError::Retention(format!("unknown retention class `{class}`; use {}", known.join(", or ")))
+    })
+}
+
+/// Reads `--destroy-by`: an RFC 3339 time, or a date, which means its start in UTC.
+pub(in crate::publish) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, ServiceError> {
+    let start_of_day = || Some(Date::strptime("%Y-%m-%d", text).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let time = text.parse::<Timestamp>().ok().or_else(start_of_day).ok_or_else(|| {
+        ServiceError::usage("invalid destroy-by time").hint("use a form like 2027-06-30 or 2027-06-30T12:00:00Z")
+    })?;
+    let time = u64::try_from(time.as_second()).ok().filter(|time| *time > now.0);
+    time.map(UnixSeconds).ok_or_else(|| ServiceError::usage("the destroy-by time has passed already"))
+}
+
+/// The destroy-by time that the options give to a version published at `now`.
+pub(in crate::publish) fn requested(parameters: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
+    let by_class = parameters.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
+    by_class.into_iter().chain(parameters.destroy_by).min()
+}
+
+/// Whether a local copy that is not withdrawn would be kept beyond `time`.
+pub(in crate::publish) fn outlives(
+    service: &Publisher,
+    copy: &ObjectRecord,
+    time: UnixSeconds,
+) -> Result<bool, StoreError> {
+    if copy.standing != ObjectStatus::Own {
+        return Ok(false);
+    }
+
+    // The record has the earliest time of any unit, so it only stands in for a lost table.
+    let published = release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| destroy_by_of(&table));
+    Ok(published.is_none_or(|published| time < published))
+}
+
+/// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
+pub(in crate::publish) fn apply(
+    service: &Publisher,
+    object: &mut CtiObject,
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
+    let period = tagged_period(service, object)?.into_iter().chain(parameters.retain_s).min();
+    let by_class = period.map(|seconds| end_of_period(service, object, seconds)).transpose()?;
+    let planned = parameters.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
+    let destroy_by = [by_class, planned, parameters.destroy_by].into_iter().flatten().min();
+
+    if destroy_by.is_some_and(|time| object.marking.destroy_by.is_none_or(|stated| time < stated)) {
+        let limit = Marking::stated(HandlingRules { destroy_by, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
+        let limit = limit.map_err(|error| PublishError::Parse(error.into()))?;
+        object.marking = object.marking.merge(&limit);
+        object.units.change(|unit| unit.marking = unit.marking.merge(&limit));
+    }
+    Ok(())
+}
+
+fn tagged_period(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
+    let classes = |role| -> Vec<String> {
+        let tags = labels(service.catalog.formats.schema(&object.media_type), &object.units, role);
+        tags.iter().filter_map(|tag| class_in(tag)).map(str::to_owned).collect()
+    };
+    let all = classes(FieldRoles::LABEL);
+    if !all.is_empty() && classes(FieldRoles::OBJECT_LABEL).len() < all.len() {
+        let message = "a retention class applies to a whole object; tag a part of it with `cresset:destroy-by` instead";
+        return Err(PublishError::Retention(message.to_owned()));
+    }
+
+    let periods = all.iter().map(|class| period_of(&service.retention_classes, class));
+    Ok(periods.collect::<Result<Vec<_>, _>>()?.into_iter().min())
+}
+
+/// The class in `cresset:retention="CLASS"`. As in the other tags, letter case, quotes and spaces do not matter.
+fn class_in(tag: &str) -> Option<&str> {
+    let (namespace, rest) = tag.split_once(':')?;
+    let (predicate, class) = rest.split_once('=').unwrap_or((rest, ""));
+    let is_class =
+        namespace.trim().eq_ignore_ascii_case("cresset") && predicate.trim().eq_ignore_ascii_case("retention");
+    is_class.then(|| class.trim().trim_matches('"').trim())
+}
+
+/// A version has one marking, so publishing it again does not restart the period. A period that ends sooner gives an earlier time.
+fn end_of_period(service: &Publisher, object: &CtiObject, seconds: u64) -> Result<UnixSeconds, PublishError> {
+    let now = service.log.now();
+    let versions = own_versions(&service.catalog, &object.uuid)?;
+    let Some(record) = versions.iter().find(|record| record.object.version == object.version) else {
+        return Ok(UnixSeconds(now.0.saturating_add(seconds)));
+    };
+
+    // A clock that was set back must not make the same period look shorter.
+    let end = UnixSeconds(now.max(record.stored).0.saturating_add(seconds));
+    let published = release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table));
+    Ok(published.map_or(end, |published| published.min(end)))
+}

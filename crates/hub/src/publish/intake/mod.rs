@@ -1,0 +1,12 @@
+//! Turns a submitted document into parsed, marked and numbered objects.
+
+pub(super) mod destroy_by;
+pub(super) mod marking;
+pub(super) mod matchable;
+pub mod normalise;
+pub(super) mod numbering;
+pub(super) mod parsing;
+pub(super) mod reformatted;
+pub(super) mod related;
+
+pub use normalise::{DOCUMENT_BYTES_MAX, EDITION_RENEWAL_S, IntakeOptions, normalise, prepare_validated_bundle, take_in};

@@ -1,0 +1,299 @@
+//! Turns a submitted file into the document that is planned: decoded, normalised, and amended by the operator's
+//! options.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use cresset_interop::feed::{Edition, ListDocument, is_imported_edition};
+use cresset_interop::intake::{
+    Amendment, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel, decode,
+};
+use cresset_interop::matching::MATCHABLE_PURPOSE;
+use cresset_interop::{Format, Warning};
+use cresset_policy::Overrides;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::numbering::{numbered, numbered_key};
+use super::{destroy_by, related};
+use crate::catalog::ownership::own_versions;
+use crate::catalog::{VERSION_STEP, has_purpose};
+use crate::order::{EventAmendment, EventAmendments, is_matchable};
+use crate::publish::{PublishError, Publisher};
+
+/// Maximum document size after decompression.
+pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
+/// The age at which an unchanged edition of a feed gets a new version. Its values age from the version, and must stay in a block
+/// list of the last day.
+pub const EDITION_RENEWAL_S: u64 = 12 * 3_600;
+const SECRET_KEY: &str = "intake/secret";
+
+/// The options that change a document or its version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IntakeOptions {
+    /// The TLP for objects that state none.
+    pub label: Option<Tlp>,
+    /// The distribution level that replaces a narrower one.
+    pub distribution: Option<u8>,
+    /// Whether to mark the objects for private matching. An object stored without that mark needs a new version.
+    pub matchable: bool,
+    /// The requested destroy-by time. An object that is stored for longer needs a new version.
+    pub destroy_by: Option<UnixSeconds>,
+}
+
+impl IntakeOptions {
+    /// The options that a plan was made with, as far as they had any effect.
+    pub fn of_plan(plan: &PlanFile) -> Self {
+        let overrides = || plan.objects.iter().filter_map(|object| object.overrides);
+        Self {
+            label: overrides().find_map(|overrides| overrides.label),
+            distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
+            matchable: plan.objects.iter().all(|object| is_matchable(&object.table)),
+            // The version for that time was assigned when the plan was made.
+            destroy_by: None,
+        }
+    }
+}
+
+/// Decodes and normalises a submitted file, applies the options, and gives every object a UUID and a version.
+pub fn take_in(
+    service: &Publisher,
+    format: &dyn Format,
+    bytes: Vec<u8>,
+    options: IntakeOptions,
+    user: Option<u32>,
+) -> Result<(Vec<u8>, EventAmendments), PublishError> {
+    // An operator may also approve or explain an edition, which must then be the document that a publish would plan.
+    let bytes =
+        if is_imported_edition(&bytes) { identify_edition(service, &bytes, None)?.edition.document } else { bytes };
+    let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
+    if related::applies_to(format) {
+        document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
+    }
+    Ok((document, amendments))
+}
+
+/// An edition without its suppressed rows.
+pub(in crate::publish) struct ScreenedEdition {
+    pub(in crate::publish) edition: Edition,
+    /// The objects whose withdrawal kept rows out.
+    pub(in crate::publish) withdrawn: BTreeSet<ObjectUuid>,
+}
+
+/// Gives an imported edition its UUIDs. Values that any hub erased are left out, because refusing the list would stop the feed for good.
+pub(in crate::publish) fn identify_edition(
+    service: &Publisher,
+    document: &[u8],
+    owner: Option<ObjectUuid>,
+) -> Result<ScreenedEdition, PublishError> {
+    let secret = secret(service)?;
+    let erased_values = service.suppressions.values();
+    let screener = service.suppressions.screening()?.map(RefCell::new);
+
+    // The parser's callback can neither fail nor mutate, so it leaves its findings in these cells.
+    let withdrawn = RefCell::new(BTreeSet::new());
+    let failure = Cell::new(None);
+    let is_erased = |text: &str| {
+        if !erased_values.is_empty() && erased_values.is_in_content(text) {
+            return true;
+        }
+
+        // Other hubs' erasures are known here only through their withdrawals.
+        let Some(screener) = &screener else { return false };
+        match screener.borrow_mut().withdrawn_with_cell(text) {
+            Ok(None) => return false,
+            Ok(Some(object)) => {
+                withdrawn.borrow_mut().insert(object);
+            }
+            Err(error) => failure.set(Some(error)),
+        }
+        true
+    };
+
+    let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
+    if let Some(error) = failure.take() {
+        return Err(error.into());
+    }
+
+    let edition = edition
+        .ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))?;
+    Ok(ScreenedEdition { edition, withdrawn: withdrawn.into_inner() })
+}
+
+/// Normalises a document, and writes the operator's label, distribution and a version into each event that needs
+/// them. Also returns what was changed, for the audit record.
+fn amend(
+    service: &Publisher,
+    format: &dyn Format,
+    bytes: Vec<u8>,
+    options: IntakeOptions,
+    user: Option<u32>,
+) -> Result<(Vec<u8>, EventAmendments), PublishError> {
+    let secret = secret(service)?;
+    let mut normalised = normalise_with(service, format, bytes, &secret)?;
+    if related::applies_to(format) {
+        normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
+    }
+
+    if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
+        return Ok((normalised.document, EventAmendments::new()));
+    }
+
+    let mut edits = Vec::new();
+    let mut amendments = EventAmendments::new();
+    for event in format.summarise(&normalised.document)? {
+        let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
+
+        // An option counts only for the events that it changes.
+        let label = options.label.filter(|label| event.takes_label(*label));
+        let level = options.distribution.filter(|level| event.takes_distribution(*level));
+        let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
+        let is_overridden = requested != Overrides::default();
+
+        // Versions are immutable, so other overrides may need a later one than the event states.
+        let stated = event.timestamp.map(ObjectVersion);
+        let content_digest = event.digest.unwrap_or_default();
+        let version = match stated {
+            Some(stated) if is_overridden => version_with(service, &uuid, stated, &requested)?,
+            Some(stated) => stated,
+            None => version_of_content(service, &uuid, &secret, content_digest, &requested, options)?,
+        };
+
+        let stated_version = stated.filter(|stated| *stated != version);
+        let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
+        let warning = unapplied(&event, options);
+        amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
+        edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
+    }
+
+    Ok((format.amend(normalised.document, &edits)?, amendments))
+}
+
+/// [`take_in`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
+pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
+    let secret = secret(service)?;
+    cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
+        version_of_content(service, &uuid, &secret, digest, &Overrides::default(), IntakeOptions::default())
+            .map(|version| version.0)
+    })
+}
+
+/// [`take_in`] for a connector, which sets versions itself.
+pub fn normalise(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
+    Ok(normalise_with(service, format, bytes, &secret(service)?)?.document)
+}
+
+fn normalise_with(
+    service: &Publisher,
+    format: &dyn Format,
+    bytes: Vec<u8>,
+    secret: &[u8; 32],
+) -> Result<NormalisedDocument, PublishError> {
+    Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &IntakeContext { secret, groups: &service.group_ids() })?)
+}
+
+fn unapplied(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
+    let asked = options.label.filter(|label| !event.takes_label(*label))?;
+    match event.label {
+        StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {
+            Some(Warning::LabelNotApplied { asked, stated })
+        }
+        _ => None,
+    }
+}
+
+/// Returns the stated version, or a later one if it was already published with different overrides: versions are immutable.
+fn version_with(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    stated: ObjectVersion,
+    requested: &Overrides,
+) -> Result<ObjectVersion, PublishError> {
+    let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
+    let record = service.store.logs.audit_part(&newest.object.log, newest.object.index)?;
+    let before = record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default();
+    let newest = newest.object.version;
+
+    Ok(if before.stated_version.unwrap_or(newest) != stated {
+        stated
+    } else if (before.label, before.distribution) == (requested.label, requested.distribution) {
+        newest
+    } else {
+        ObjectVersion(newest.0.saturating_add(VERSION_STEP))
+    })
+}
+
+/// Versions an event without a timestamp by the time its content was first seen. The result is stored, so that resubmitting the
+/// file is idempotent and a saved plan still matches it.
+fn version_of_content(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    secret: &[u8; 32],
+    content_digest: [u8; 32],
+    overrides: &Overrides,
+    options: IntakeOptions,
+) -> Result<ObjectVersion, PublishError> {
+    let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
+    let last_assigned = numbered(service, uuid)?;
+
+    let mut newest_stored = None;
+    let mut is_outdated = false;
+    if let Some(record) = own_versions(&service.catalog, uuid)?.pop() {
+        newest_stored = Some(record.object.version.0);
+        is_outdated |= lacks_marking(service, &record, options)?;
+        is_outdated |= needs_renewal(service, &record)?;
+    }
+
+    // The same content keeps its version, if that is not stored yet or is still good.
+    if let Some((version, assigned_digest)) = &last_assigned {
+        let is_current = Some(*version) > newest_stored || (Some(*version) == newest_stored && !is_outdated);
+        // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
+        let is_usable = is_current && !service.suppressions.is_allowed(uuid, ObjectVersion(*version));
+        if is_usable && *assigned_digest == digest {
+            return Ok(ObjectVersion(*version));
+        }
+    }
+
+    // Otherwise take the current time, but stay above every earlier version.
+    let last = newest_stored.max(last_assigned.map(|(version, _)| version));
+    let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
+    service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
+    Ok(ObjectVersion(version))
+}
+
+/// Whether the options ask for a marking that a stored version does not have.
+fn lacks_marking(service: &Publisher, record: &ObjectRecord, options: IntakeOptions) -> Result<bool, StoreError> {
+    if options.matchable && !has_purpose(record, MATCHABLE_PURPOSE) {
+        return Ok(true);
+    }
+    options.destroy_by.map_or(Ok(false), |time| destroy_by::outlives(service, record, time))
+}
+
+/// Whether a version is an edition of a feed that is old, or has used up a quarter of its retention period.
+fn needs_renewal(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
+    let period = record.retain_until.map_or(u64::MAX, |time| time.0.saturating_sub(record.stored.0));
+    let age = service.log.now().0.saturating_sub(record.stored.0.min(record.object.version.0));
+    // An expired edition has no tags left, so go by the row.
+    Ok(age >= EDITION_RENEWAL_S.min(period / 4)
+        && service.store.cursors.cursor(&feed_key(&record.object.uuid))?.is_some())
+}
+
+/// The row that every feed of this hub has. It describes the file of the last edition.
+pub(in crate::publish) fn feed_key(feed: &ObjectUuid) -> String {
+    format!("intake/feed/{}", feed.hyphenated())
+}
+
+/// The secret that UUIDs are derived with. Releases up to 0.4.0 stored a random one, which stays in use.
+fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
+    if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
+        return Ok(secret);
+    }
+    let secret = service.secrets.for_uuids();
+    service.store.cursors.set_cursor(SECRET_KEY, &secret)?;
+    Ok(secret)
+}

@@ -1,0 +1,39 @@
+//! The versions that this hub assigns to documents that have none.
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+
+use crate::publish::Publisher;
+
+/// Whether this hub gave an object its version, because the document had none.
+pub(in crate::publish) fn is_numbered_here(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<bool, StoreError> {
+    Ok(numbered(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
+}
+
+/// The last version number that this hub assigned to an object, and the digest of that version's content.
+pub(in crate::publish) fn numbered(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
+    Ok(service.store.cursors.cursor(&numbered_key(uuid))?.and_then(|row| {
+        let (version, digest) = row.split_first_chunk()?;
+        Some((u64::from_be_bytes(*version), digest.to_vec()))
+    }))
+}
+
+/// Forgets the content of the last assigned version, so that the same content gets the next one.
+pub(in crate::publish) fn retire(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    last: ObjectVersion,
+) -> Result<(), StoreError> {
+    service.store.cursors.set_cursor(&numbered_key(uuid), &last.0.to_be_bytes())
+}
+
+pub(in crate::publish) fn numbered_key(uuid: &ObjectUuid) -> String {
+    format!("intake/version/{}", uuid.hyphenated())
+}

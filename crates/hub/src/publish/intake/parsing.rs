@@ -1,0 +1,60 @@
+//! Parses a submitted document and marks its objects.
+
+use cresset_interop::{Format, ParseError, ParsedObject};
+use cresset_policy::Engine;
+use cresset_protocol::object::cti::CtiObject;
+
+use super::{marking, related};
+use crate::parallel;
+use crate::publish::{PublishError, Publisher};
+use crate::review::RememberedAnswers;
+
+/// Parses a document and marks its objects by their labels, source defaults, restriction hints in text, and the detectors.
+///
+/// Detectors split units, so unit numbers always refer to the result of this function.
+pub(in crate::publish) fn read(
+    service: &Publisher,
+    engine: &Engine,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<Vec<ParsedObject>, PublishError> {
+    // STIX documents also inherit markings from each other.
+    if related::applies_to(format) {
+        return related::read(service, engine, native, &[]);
+    }
+
+    let objects = format.parse_all(native).map_err(PublishError::Parse)?;
+    let with_answers = RememberedAnswers::beside(&service.store, objects)?;
+    let results = parallel::PUBLISH.map(with_answers, |(mut parsed, answers)| -> Result<_, PublishError> {
+        marking::apply_labels(engine, format, &answers, &mut parsed)?;
+        marking::apply_detectors(service, format, &answers, &mut parsed)?;
+        Ok(parsed)
+    });
+
+    // Pass each restriction on to the units that depend on the restricted one.
+    let mut marked = Vec::with_capacity(results.len());
+    for result in results {
+        let mut parsed = result?;
+        format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
+        marked.push(parsed);
+    }
+    Ok(marked)
+}
+
+/// Parses a single-object document and gives it the markings that it would get if published now.
+pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
+    Ok(read_with_warnings(service, format, native)?.object)
+}
+
+/// Like [`read_one`], and also returns the warnings.
+pub fn read_with_warnings(
+    service: &Publisher,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<ParsedObject, PublishError> {
+    let mut objects = read(service, &service.policy.current(), format, native)?;
+    match (objects.pop(), objects.len()) {
+        (Some(one), 0) => Ok(one),
+        (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),
+    }
+}

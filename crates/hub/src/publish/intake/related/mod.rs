@@ -1,0 +1,157 @@
+//! STIX objects restrict each other across documents (`protocol-spec/04-object.md`, 4.11).
+//!
+//! A new document is marked in the context of the stored objects that it depends on ([`gather`]). Once it is stored, its dependents
+//! are re-marked, and those that change are published as a new version ([`republish`](crate::publish::republish)). As with any stricter
+//! version, holders are notified and copies that are no longer permitted are withdrawn.
+//!
+//! Both steps use the catalog's index; no separate dependency graph is stored.
+
+pub(in crate::publish) mod cache;
+pub(in crate::publish) mod dependents;
+mod gather;
+mod identity;
+pub(in crate::publish) mod lookup;
+mod progress;
+mod resent;
+pub(in crate::publish) mod rows;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{self, Graph};
+use cresset_interop::stix::{STIX_MEDIA_TYPE, StixFormat};
+use cresset_interop::{Format, ParseError, ParsedObject};
+use cresset_policy::Engine;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::CtiObject;
+
+pub(crate) use cache::PropagationState;
+pub(in crate::publish) use identity::separate_reused_ids;
+pub(in crate::publish) use resent::renumber_resent;
+pub(in crate::publish) use rows::note_self_marked;
+
+use super::{marking, matchable};
+use crate::publish::{PublishError, Publisher};
+use crate::review::RememberedAnswers;
+use cache::OpenedStixDocument;
+use lookup::StixLookup;
+
+/// Whether the documents of a format depend on each other.
+pub(in crate::publish) fn applies_to(format: &dyn Format) -> bool {
+    format.media_type() == STIX_MEDIA_TYPE
+}
+
+impl Publisher {
+    /// Whether documents of a format are stored even if no other hub gets them.
+    pub fn stores_unreleased(&self, media_type: &str) -> bool {
+        applies_to(self.format(Some(media_type)))
+    }
+
+    /// A normalised STIX document, marked as it would be for a release after the stored documents in `without` are withdrawn.
+    pub fn parse_stix(&self, document: &[u8], without: &[ObjectUuid]) -> Result<CtiObject, PublishError> {
+        let parsed = read(self, &self.policy.current(), document, without)?.pop();
+        Ok(parsed.ok_or(PublishError::Parse(ParseError::Several(0)))?.object)
+    }
+}
+
+/// Strips inherited markings from a document rebuilt from a stored one; `None` if there are none.
+pub(in crate::publish) fn without_inherited(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    rebuilt: &[u8],
+) -> Result<Option<Vec<u8>>, PublishError> {
+    let Some(record) = service.catalog.current(uuid)?.live().filter(lookup::is_own_stix) else { return Ok(None) };
+    let Some(stored) = lookup::open(service, &record)? else { return Ok(None) };
+    let ids = stored.graph.local_ids(&stored.units);
+    if ids.is_empty() {
+        return Ok(None);
+    }
+    Ok(graph::without_inherited(rebuilt, |id| ids.contains(id)).ok())
+}
+
+/// Parses and marks each document in the context of the request's other documents and the stored ones, except those in `without`.
+pub(in crate::publish) fn read(
+    service: &Publisher,
+    engine: &Engine,
+    native: &[u8],
+    without: &[ObjectUuid],
+) -> Result<Vec<ParsedObject>, PublishError> {
+    let mut lookup = StixLookup::new(service)?;
+    without.iter().for_each(|uuid| lookup.ignore(*uuid));
+    read_among(&mut lookup, engine, native)
+}
+
+/// Parses the STIX documents in `native`, and marks each in the context of the others and of those that `lookup`
+/// finds.
+pub(in crate::publish) fn read_among(
+    lookup: &mut StixLookup<'_>,
+    engine: &Engine,
+    native: &[u8],
+) -> Result<Vec<ParsedObject>, PublishError> {
+    let objects = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
+    let has_several = objects.len() > 1;
+    let documents = if has_several { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
+
+    // A document can be restricted by one that comes later in the request, so make them all known first.
+    if has_several {
+        for (document, parsed) in documents.iter().zip(&objects) {
+            add_to_lookup(lookup, document, &parsed.object)?;
+        }
+    }
+
+    let mut results = Vec::with_capacity(objects.len());
+    for (document, parsed) in documents.into_iter().zip(objects) {
+        let Some(marked) = mark_document(lookup, engine, document, parsed)? else { continue };
+        if has_several {
+            // The following documents must see its final markings.
+            add_to_lookup(lookup, document, &marked.object)?;
+        }
+        results.push(marked);
+    }
+    Ok(results)
+}
+
+fn add_to_lookup(lookup: &mut StixLookup<'_>, document: &[u8], object: &CtiObject) -> Result<(), PublishError> {
+    let graph = Graph::of(&object.units).with_label_of(document);
+    Ok(lookup.add_unstored(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))?)
+}
+
+/// Marks one STIX document by the objects that it depends on, its labels, the reviewers' answers and the detectors.
+fn mark_document(
+    lookup: &mut StixLookup<'_>,
+    engine: &Engine,
+    document: &[u8],
+    parsed: ParsedObject,
+) -> Result<Option<ParsedObject>, PublishError> {
+    let service = lookup.service;
+    let is_matchable = matchable::is_marked(&parsed.object);
+
+    // If the hub itself marks a stored document again, `cause` is the document that triggered that.
+    let cause = graph::restated_for(document);
+    let graph = Graph::of(&parsed.object.units).with_label_of(document);
+    let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
+    let in_context = context.parse(document, parsed).map_err(PublishError::Parse)?;
+
+    let Some((mut marked, answers)) = RememberedAnswers::beside(&service.store, vec![in_context])?.pop() else {
+        return Ok(None);
+    };
+    marking::apply_labels(engine, &StixFormat, &answers, &mut marked)?;
+    context.examine(&mut marked, |object| marking::apply_detectors(service, &StixFormat, &answers, object))?;
+    context.restrict_dependents(document, &mut marked).map_err(PublishError::Parse)?;
+
+    // A version that may only add restrictions keeps those of the stored one.
+    if cause.is_some()
+        && graph::is_tightening(document, marked.object.version)
+        && let Some(record) = service.catalog.current(&marked.object.uuid)?.live()
+        && let Some(stored) = lookup::open(service, &record)?
+    {
+        graph::keep_markings(&stored.units, &mut marked.object);
+    }
+
+    // Markings are inherited across documents and hubs, but consent to private matching must not be.
+    if !is_matchable {
+        matchable::unmark(&mut marked.object)?;
+    }
+    Ok(Some(marked))
+}

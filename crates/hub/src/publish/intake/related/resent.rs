@@ -1,0 +1,113 @@
+//! An unchanged, resubmitted file may get different markings than its stored copy, for example after an upgrade. Markings of a
+//! version are immutable, so the file becomes the next version.
+
+use std::borrow::Cow;
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::{self, Graph};
+use cresset_policy::Engine;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::objects::ObjectStatus;
+
+use super::lookup::open;
+use crate::catalog::VERSION_STEP;
+use crate::order::EventAmendments;
+use crate::publish::intake::matchable;
+use crate::publish::intake::numbering::is_numbered_here;
+use crate::publish::{PublishError, Publisher};
+use crate::review;
+
+/// Gives each normalised document that is stored already the version under which it can be published again.
+pub(in crate::publish) fn renumber_resent(
+    service: &Publisher,
+    native: Vec<u8>,
+    amendments: &mut EventAmendments,
+    is_matchable: bool,
+) -> Result<Vec<u8>, PublishError> {
+    let mut documents =
+        Vec::from_iter(graph::documents(&native).map_err(PublishError::Parse)?.into_iter().map(Cow::Borrowed));
+
+    let mut has_changed = false;
+    for document in &mut documents {
+        let Some((uuid, version)) = graph::uuid_and_version(document) else { continue };
+        let Some((new_version, renumbered)) = renumber(service, document, uuid, version, is_matchable)? else {
+            continue;
+        };
+        *document = Cow::Owned(renumbered);
+        has_changed = true;
+
+        // Amendments are found by version, so they move with it. The audit record keeps the version that the file stated.
+        if let Some(mut amendment) = amendments.remove(&(uuid, version)) {
+            if new_version != version
+                && let Some(overrides) = &mut amendment.overrides
+            {
+                overrides.stated_version.get_or_insert(version);
+            }
+            amendments.insert((uuid, new_version), amendment);
+        }
+    }
+
+    if !has_changed {
+        return Ok(native);
+    }
+    Ok(documents.join(&b'\n'))
+}
+
+/// Finds the version under which a resubmitted STIX document can be published, and returns it with the rewritten
+/// document. `None` if it stays as it is.
+fn renumber(
+    service: &Publisher,
+    document: &[u8],
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    is_matchable: bool,
+) -> Result<Option<(ObjectVersion, Vec<u8>)>, PublishError> {
+    let Some(record) = service.catalog.current(&uuid)?.live() else { return Ok(None) };
+    let newest = record.object.version;
+    if record.standing != ObjectStatus::Own || record.format != STIX_MEDIA_TYPE || newest < version {
+        return Ok(None);
+    }
+    let Some(stored) = open(service, &record)? else { return Ok(None) };
+    let engine = service.policy.current();
+
+    // If it is marked like the stored version, it is a repeat of that.
+    let plain = graph::renumbered(document, newest, false).map_err(PublishError::Parse)?;
+    let units = parse_marked_units(service, &engine, &plain, is_matchable)?;
+    if graph::are_marked_alike(&stored.units, &units) {
+        return Ok(if version == newest { None } else { Some((newest, plain)) });
+    }
+
+    // Bundles are versioned by content, and earlier releases applied the publisher's label to different objects.
+    let is_same_file = Graph::of(&units).has_objects_of(&stored.graph)
+        || (version == newest && is_numbered_here(service, &uuid, version)?);
+    // Resubmitting a file must not release content that a reviewer decided to keep at this hub.
+    if !is_same_file || review::is_settled(&service.review, &uuid, newest)? {
+        return Ok(None);
+    }
+
+    // It is a repeat too if it differs only by restrictions that the stored version has inherited.
+    let restate = |version| graph::renumbered(document, version, true).map_err(PublishError::Parse);
+    let restated = restate(newest)?;
+    if graph::are_marked_alike(&stored.units, &parse_marked_units(service, &engine, &restated, is_matchable)?) {
+        return Ok(Some((newest, restated)));
+    }
+
+    // The markings of a version are immutable, so it becomes the next one.
+    let next = ObjectVersion(newest.0.saturating_add(VERSION_STEP));
+    Ok(Some((next, restate(next)?)))
+}
+
+/// The units of a document, marked as a release would now.
+fn parse_marked_units(
+    service: &Publisher,
+    engine: &Engine,
+    document: &[u8],
+    is_matchable: bool,
+) -> Result<Units, PublishError> {
+    let Some(mut parsed) = super::read(service, engine, document, &[])?.pop() else { return Ok(Units::default()) };
+    if is_matchable {
+        matchable::mark(&mut parsed.object)?;
+    }
+    Ok(parsed.object.units)
+}

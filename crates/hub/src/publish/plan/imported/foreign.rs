@@ -1,0 +1,121 @@
+//! A view of an object that another consortium's hub has committed to.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
+
+use cresset_interop::fields;
+use cresset_policy::detectors::stated_kind_in;
+use cresset_policy::plan::PlanError;
+use cresset_protocol::domain;
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::object::redact::redact_attributes;
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::view::{VerifiedView, ViewError};
+use cresset_provenance::StoreError;
+
+use crate::catalog::stored_view::{self, StoredViewError};
+use crate::catalog::views::in_planned_order;
+use crate::publish::erasure::redaction::{RedactedView, has_value};
+use crate::publish::{ForeignView, PublishError, Publisher};
+
+/// Decides whether a view keeps a unit (given with its index) or one of its fields.
+type KeepPredicate<'k> = &'k dyn Fn(usize, &Unit, Option<&Attribute>) -> bool;
+
+impl ForeignView {
+    pub(super) fn read(service: &Publisher, share: &PublishShare, payload: Vec<u8>) -> Result<Self, StoredViewError> {
+        let (view, digest) = service.catalog.proven.read_new_digested(payload.as_slice(), share)?;
+        Ok(Self { view, payload, digest, is_stored: false, withdrawn_copies: 0 })
+    }
+
+    pub(crate) fn of_stored(service: &Publisher, stored: &[u8]) -> Result<Self, StoredViewError> {
+        let (share, mut rest) = stored_view::split(stored)?;
+        let mut payload = Vec::new();
+        rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
+        let withdrawn_copies = service.catalog.withdrawn_copies(&share.uuid, share.version)?.len();
+        Ok(Self { withdrawn_copies, ..Self::read(service, &share, payload)? })
+    }
+
+    /// Removes locally erased values. If nothing would remain, returns the view unchanged, and the suppression list rejects it.
+    pub(super) fn without_erased_values(self, service: &Publisher) -> Result<Self, StoredViewError> {
+        let matcher = service.suppressions.erased_values();
+        let formats = &service.catalog.formats;
+        if has_value(formats, &self.view, &matcher)
+            && let Some(rest) = RedactedView::new(formats, &self.view, &self.payload, &matcher)
+        {
+            return Self::read(service, self.view.share(), rest.payload);
+        }
+        Ok(self)
+    }
+
+    /// The object for policy evaluation. Its digest identifies this view and is never recorded.
+    pub(super) fn object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
+        let share = self.view.share();
+        let units = in_planned_order(self.view.units());
+        let container = units.first().filter(|unit| unit.kind == UnitKind::Container);
+        let marking = container.map(|unit| unit.marking.clone()).ok_or(PlanError::NoContainer)?;
+
+        let schema = service.catalog.formats.schema(&share.media_type);
+        let source = fields::of_object(schema, &units, FieldRoles::CREATOR_ID);
+        let withdrawn = (self.withdrawn_copies as u64).to_be_bytes();
+        Ok(CtiObject {
+            uuid: share.uuid,
+            version: share.version,
+            media_type: share.media_type.clone(),
+            kind: stated_kind_in(schema, &units).max(service.detectors.sources.kind_of(source.as_deref())),
+            source,
+            marking,
+            units,
+            native_digest: domain::NATIVE.digest(&[b"imported", &withdrawn, &self.payload]),
+        })
+    }
+
+    /// Builds the publication metadata for a per-recipient view with this marking.
+    pub(in crate::publish) fn share(&self, marking: Marking) -> PublishShare {
+        let mut share = self.view.share().clone();
+        share.retention = marking.destroy_by;
+        share.marking = marking;
+        share
+    }
+
+    /// The payload, redacted to what `keep` selects. Units are numbered as in [`Self::object`].
+    pub(in crate::publish) fn cut(&self, keep: KeepPredicate<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
+        let units = self.view.units();
+
+        // A plan has the top-level unit first, wherever it is stored.
+        let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
+        let to_plan_position =
+            |stored: usize| if stored == container { 0 } else { stored + usize::from(stored < container) };
+
+        let is_whole = units.iter().enumerate().all(|(stored, unit)| {
+            let number = to_plan_position(stored);
+            keep(number, &unit, None) && unit.attributes.iter().all(|field| keep(number, &unit, Some(field)))
+        });
+        if is_whole {
+            return Ok(Cow::Borrowed(self.payload.as_slice()));
+        }
+
+        // The callback runs once per unit, in order and before the unit's fields.
+        let seen = Cell::new(0_usize);
+        let keep_by_position = |unit: &Unit, field: Option<&Attribute>| {
+            seen.set(seen.get() + usize::from(field.is_none()));
+            keep(to_plan_position(seen.get().saturating_sub(1)), unit, field)
+        };
+        redact_attributes(&self.payload, self.view.share(), &keep_by_position).map(Cow::Owned)
+    }
+}
+
+/// Whether a view has every field of another view of the same root.
+pub(crate) fn includes(view: &VerifiedView, other: &VerifiedView) -> bool {
+    let hasher = RandomState::new();
+    let mut paths = HashSet::new();
+    for unit in view.units().iter() {
+        paths.extend(unit.attributes.iter().map(|field| hasher.hash_one(&field.path)));
+    }
+    let is_included = |field: &Attribute| paths.contains(&hasher.hash_one(&field.path));
+    other.units().iter().all(|unit| unit.attributes.iter().all(is_included))
+}

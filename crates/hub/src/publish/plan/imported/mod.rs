@@ -1,0 +1,99 @@
+//! Plans imported objects (`protocol-spec/18-transfers.md`). They keep their UUID, version and root, so this hub can only redact
+//! them and needs no seed.
+//!
+//! The entry point is `ImportService` in `src/imports/mod.rs`, which also documents the caller's duties.
+
+mod filter;
+mod foreign;
+
+use std::sync::Arc;
+
+use cresset_federation::TransferredObject;
+use cresset_interop::ParsedObject;
+
+use super::planner::Planner;
+use super::suppressed;
+use crate::order::PublishParameters;
+use crate::parallel;
+use crate::publish::{PlannedPublish, PublishError, Publisher};
+
+pub(crate) use crate::publish::ForeignView;
+pub(crate) use filter::ImportRejection;
+pub use filter::ImportSource;
+pub(crate) use foreign::includes;
+
+/// The result of importing an object. The messages contain none of its content.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ImportOutcome {
+    /// Stored and released to other hubs.
+    Published,
+    /// Stored, but policy permits no other recipient.
+    StaysHere,
+    /// This view was imported before.
+    Unchanged,
+    /// A later version is already stored.
+    Older,
+    /// Its UUID belongs to somebody else, so it is skipped.
+    OtherOwner,
+    /// Rejected by the `admit` policy or the transfer rules, or damaged.
+    Refused(String),
+    /// Permanently withdrawn, or contains content that was erased or withdrawn here.
+    Suppressed(String),
+    /// A transient error occurred; try again later.
+    RetryLater(String),
+}
+
+impl From<PublishError> for ImportOutcome {
+    fn from(error: PublishError) -> Self {
+        match error {
+            PublishError::ForeignObject { .. } | PublishError::Imported { .. } => Self::OtherOwner,
+            PublishError::OldVersion { .. } => Self::Older,
+            PublishError::Suppressed { .. } | PublishError::Withdrawn { .. } => Self::Suppressed(error.to_string()),
+            _ if error.is_passing() => Self::RetryLater(error.to_string()),
+            _ => Self::Refused(error.to_string()),
+        }
+    }
+}
+
+/// Filters each object down to the parts that this hub accepts, preserving order.
+pub(crate) fn sift_all(
+    service: &Publisher,
+    source: &ImportSource<'_>,
+    objects: Vec<TransferredObject>,
+) -> Result<Vec<Result<ForeignView, ImportRejection>>, PublishError> {
+    let filter = filter::ImportFilter::new(service, source)?;
+    Ok(parallel::PUBLISH.map(objects, |object| filter.sift(object)))
+}
+
+/// Plans views in order, under the current roster and policy. Each is stored locally even if it has no recipient.
+pub(crate) fn plan_all(
+    service: &Publisher,
+    views: Vec<ForeignView>,
+    parameters: &PublishParameters,
+) -> Result<Vec<Result<PlannedPublish, PublishError>>, PublishError> {
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.for_release(&snapshot)?;
+    let planner = Planner::new(service, &snapshot, &engine, parameters)?;
+    let to_nobody = parameters.to_nobody();
+
+    let plan = |foreign: ForeignView| -> Result<PlannedPublish, PublishError> {
+        let parsed = ParsedObject { object: foreign.object(service)?, warnings: Vec::new() };
+        let mut planned = planner.plan(parsed, parameters)?;
+        // Imports run unattended, so an object that needs approval stays at this hub.
+        if planned.plan.audit.needs_second_person() {
+            planned = planner.plan(planned.parsed, &to_nobody)?;
+        }
+        Ok(PlannedPublish { foreign: Some(Arc::new(foreign)), keep_at_home: true, ..planned })
+    };
+    Ok(parallel::PUBLISH.map(views, plan))
+}
+
+/// Notes in each plan whether its object is on the suppression list, apart from the exempt withdrawals.
+pub(crate) fn screen(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    is_exempt: suppressed::SuppressionExemption<'_>,
+) -> Result<(), PublishError> {
+    suppressed::screen_except(service, plans, None, is_exempt)?;
+    suppressed::note_outdated(service, plans)
+}

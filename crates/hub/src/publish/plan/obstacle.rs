@@ -1,0 +1,184 @@
+//! Explains why an event is not released to any hub, and suggests a command that would release it.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::Warning;
+use cresset_interop::intake::{IntakeSummary, StatedLabel};
+use cresset_protocol::object::marking::Tlp;
+
+use crate::order::{PublishParameters, distribution_words};
+use crate::publish::{PlannedPublish, ReleaseObstacle};
+use crate::review::open_signs;
+
+/// Baseline rules that follow from the event's own label, distribution and addressing.
+const HANDLING_RULES: [&str; 7] = [
+    "unlabelled-not-addressed",
+    "amber-not-addressed",
+    "amber-strict-not-addressed",
+    "red-not-named",
+    "outside-group",
+    "look-alike-label",
+    "unknown-label",
+];
+
+const REVIEW_COMMAND: &str = "cresset review answer ID --label COLOUR --reason TEXT";
+const WHY_NOT_COMMAND: &str = "cresset policy why-not FILE HUB";
+
+/// Explains a plan that releases nothing.
+pub(in crate::publish) fn of(
+    planned: &PlannedPublish,
+    event: &IntakeSummary,
+    parameters: &PublishParameters,
+) -> ReleaseObstacle {
+    let stated = find_stated_tlp(planned, event);
+    let obstacle =
+        find_general_obstacle(planned).unwrap_or_else(|| explain_handling(planned, event, parameters, stated));
+    ReleaseObstacle { stated, ..obstacle }
+}
+
+fn new_obstacle(reason: &str, command: Option<&str>) -> ReleaseObstacle {
+    ReleaseObstacle { reason: reason.to_owned(), command: command.map(str::to_owned), distribution: None, stated: None }
+}
+
+/// The TLP that an event's tags state.
+fn find_stated_tlp(planned: &PlannedPublish, event: &IntakeSummary) -> Option<Tlp> {
+    let marking = &planned.parsed.object.marking;
+    // A TLP colour inside another tag also counts. MISP distribution 1 implies TLP:AMBER+STRICT, but is not a label.
+    let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);
+    match event.label {
+        StatedLabel::Unreadable => None,
+        _ if is_from_tags => Some(marking.tlp),
+        StatedLabel::Tag(tlp) => Some(tlp),
+        StatedLabel::Absent | StatedLabel::InText(_) => None,
+    }
+}
+
+/// Finds a reason for releasing nothing that the options `--label`, `--distribution` and `--to` would not remove.
+fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
+    if planned.plan.hubs.is_empty() {
+        return Some(new_obstacle("there is no other hub", None));
+    }
+
+    for warning in &planned.parsed.warnings {
+        match warning {
+            Warning::NotInspected { reason, is_accepted: false } => {
+                let reason = format!("the hub could not scan the file for labels: {reason}");
+                return Some(new_obstacle(&reason, Some("cresset publish --not-inspected FILE")));
+            }
+            Warning::UnclearSignInFile => {
+                return Some(new_obstacle("a column or property may restrict it", Some(REVIEW_COMMAND)));
+            }
+            _ => {}
+        }
+    }
+
+    if let Some(explanation) = policy_words(planned) {
+        return Some(new_obstacle(&explanation, Some(WHY_NOT_COMMAND)));
+    }
+
+    if planned.parsed.object.marking.held.is_some() && !open_signs(&planned.parsed).is_empty() {
+        let reason = "its text hints at a restriction that its label does not cover";
+        return Some(new_obstacle(reason, Some(REVIEW_COMMAND)));
+    }
+    None
+}
+
+/// The reasons for which an event is withheld, and the command-line option that removes each.
+#[derive(Default)]
+struct Remedies {
+    reasons: Vec<String>,
+    options: Vec<String>,
+}
+
+impl Remedies {
+    fn push(&mut self, reason: &str, option: &str) {
+        self.reasons.push(reason.to_owned());
+        self.options.push(option.to_owned());
+    }
+
+    fn format_command(&self, event: &IntakeSummary) -> String {
+        let options = self.options.join(" ");
+        match event.label {
+            StatedLabel::Unreadable => format!("cresset review answer ID {options} --reason TEXT"),
+            _ => format!("cresset publish {options} FILE"),
+        }
+    }
+}
+
+/// Explains how an event's label, MISP distribution and addressing keep it from all hubs. `stated` is the TLP of its tags.
+fn explain_handling(
+    planned: &PlannedPublish,
+    event: &IntakeSummary,
+    parameters: &PublishParameters,
+    stated: Option<Tlp>,
+) -> ReleaseObstacle {
+    let marking = &planned.parsed.object.marking;
+    let is_red = stated == Some(Tlp::Red);
+    // TLP:RED goes only to named hubs, so a group does not count for it.
+    let is_addressed = !parameters.addressing.to.is_empty() || (!parameters.addressing.groups.is_empty() && !is_red);
+    let needs_label = stated.is_none() && !is_addressed;
+
+    let mut remedies = Remedies::default();
+    let mut label = stated;
+    match event.label {
+        // No colour is suggested: the label may well mean TLP:RED.
+        StatedLabel::Unreadable => remedies.push("it has a label that cannot be read", "--label COLOUR"),
+        StatedLabel::InText(tlp) if needs_label => {
+            let option = format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase());
+            remedies.push(&format!("it has no TLP tag, but its text says {tlp}"), &option);
+            label = Some(tlp);
+        }
+        StatedLabel::Absent if needs_label && marking.tlp > Tlp::Green => {
+            remedies.push("it has no TLP label", "--label green");
+        }
+        _ => {}
+    }
+
+    // MISP distribution 1 implies TLP:AMBER+STRICT, which is irrelevant if the label already requires named recipients.
+    let blocking_distribution = match event.distribution {
+        Some(0) => Some(0),
+        Some(1) if !is_addressed && stated <= Some(Tlp::Green) => Some(1),
+        _ => None,
+    };
+    if let Some(level) = blocking_distribution {
+        remedies.push(&distribution_words(level), "--distribution connected");
+    } else if marking.groups.is_some() {
+        let reason = "it is limited to a sharing group that has none of the recipients in it; choose another group or \
+                      distribution in MISP and export it again";
+        return new_obstacle(reason, None);
+    }
+
+    if let Some(label) = label
+        && label > Tlp::Green
+        && !is_addressed
+    {
+        remedies.push(&format!("{label} goes only to hubs that you name"), "--to HUB");
+    }
+
+    // If no option would help, quote the rules that withheld it.
+    if remedies.options.is_empty() {
+        return new_obstacle(&container_rules(planned).join("; "), Some(WHY_NOT_COMMAND));
+    }
+
+    ReleaseObstacle {
+        reason: remedies.reasons.join(", and "),
+        command: Some(remedies.format_command(event)),
+        distribution: if is_red { None } else { blocking_distribution },
+        stated,
+    }
+}
+
+/// The text of the rules, if any, that would withhold the event from every hub regardless of its label.
+fn policy_words(planned: &PlannedPublish) -> Option<String> {
+    let mut explanations = BTreeSet::new();
+    for hub in &planned.plan.hubs {
+        let rules = &hub.held.first()?.rules;
+        explanations.insert(rules.iter().find(|rule| !HANDLING_RULES.contains(&rule.id.as_str()))?.words.as_str());
+    }
+    Some(Vec::from_iter(explanations).join("; "))
+}
+
+fn container_rules(planned: &PlannedPublish) -> Vec<&str> {
+    let rules = planned.plan.hubs.iter().filter_map(|hub| hub.held.first()?.rules.first());
+    Vec::from_iter(rules.map(|rule| rule.words.as_str()).collect::<BTreeSet<_>>())
+}

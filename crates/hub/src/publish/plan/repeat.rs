@@ -1,0 +1,80 @@
+//! What publishing a stored version again cannot do: shorten its life, or take it from a hub. Only a new version can.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::HubId;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use crate::catalog::ownership::{Recipients, own_versions, recipients};
+use crate::publish::intake::destroy_by;
+use crate::publish::{PlannedPublish, PublishError, Publisher};
+
+/// Rejects an earlier destroy-by time for a stored version, which would otherwise succeed as a repeat.
+pub(in crate::publish) fn check(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+    let object = &planned.parsed.object;
+    let Some(time) = object.marking.destroy_by else { return Ok(()) };
+    let Some(copy) =
+        stored_versions(service, planned)?.into_iter().rfind(|record| record.object.version == object.version)
+    else {
+        return Ok(());
+    };
+
+    if destroy_by::outlives(service, &copy, time)? {
+        return Err(PublishError::EarlierDestroyBy { uuid: object.uuid.hyphenated(), version: object.version });
+    }
+    Ok(())
+}
+
+/// The hubs that were given more of the current version than this plan gives them.
+pub(in crate::publish) fn remaining_holders(
+    service: &Publisher,
+    planned: &PlannedPublish,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    let records = stored_versions(service, planned)?;
+    let copies = records.iter().rev().take_while(|copy| copy.object.version == planned.plan.version);
+
+    let receiving = planned.plan.hubs.iter().filter(|hub| hub.view.is_some());
+    let units_now: BTreeMap<HubId, usize> = receiving.map(|hub| (hub.hub, hub.released.len())).collect();
+
+    let mut holders = BTreeSet::new();
+    for copy in copies.filter(|copy| copy.standing == ObjectStatus::Own) {
+        let tables = match recipients(&service.catalog, copy)? {
+            Recipients::Recorded(tables) => tables,
+
+            // A restore has lost which units these hubs got, so they count only if they get nothing now.
+            Recipients::Unknown(known) => {
+                holders.extend(known.into_iter().filter(|hub| !units_now.contains_key(hub)));
+                continue;
+            }
+        };
+
+        for table in &tables {
+            for (position, recipient) in table.recipients.iter().enumerate() {
+                let units_before = count_released_units(table, position);
+                if units_before > units_now.get(&recipient.hub).copied().unwrap_or(0) {
+                    holders.insert(recipient.hub);
+                }
+            }
+        }
+    }
+    Ok(holders)
+}
+
+/// How many units a release gave to the recipient at this position.
+fn count_released_units(table: &ReleaseAudit, position: usize) -> usize {
+    let classes = table.released_classes(position);
+    table.units.iter().filter(|run| classes.contains(&run.class)).map(|run| run.count as usize).sum()
+}
+
+/// The local copies of the object, oldest first. Empty for imports and history, which have no publish options.
+fn stored_versions(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<ObjectRecord>, StoreError> {
+    if planned.foreign.is_some() || planned.history.is_some() {
+        return Ok(Vec::new());
+    }
+    own_versions(&service.catalog, &planned.plan.object)
+}

@@ -1,0 +1,141 @@
+//! Saved plans, which are executed exactly as planned or not at all.
+
+use std::collections::BTreeSet;
+
+use cresset_crypto::random_bytes;
+use cresset_policy::Overrides;
+use cresset_policy::plan::approval::Approver;
+use cresset_policy::plan::file::{PlanFile, PlannedObject, StalePlanError};
+
+use super::planner::plan;
+use crate::inputs::DerivationInputs;
+use crate::order::PublishParameters;
+use crate::publish::intake::related;
+use crate::publish::{PlannedPublish, PublishError, Publisher};
+
+/// A plan with its publisher and approvers.
+#[derive(Clone, Debug)]
+pub struct ApprovedPlan {
+    /// The plan.
+    pub file: PlanFile,
+    /// The Unix user who publishes, if known.
+    pub publisher: Option<u32>,
+    /// Who approved it.
+    pub approvers: BTreeSet<Approver>,
+}
+
+/// Saves plans in a file that can be approved and executed later. Fails if the roster has changed since planning.
+pub(crate) fn write_down(
+    service: &Publisher,
+    plans: &[PlannedPublish],
+    parameters: &PublishParameters,
+) -> Result<PlanFile, PublishError> {
+    let roster = service.membership.snapshot().roster.clone();
+    if plans.iter().any(|planned| planned.roster != roster.digest()) {
+        return Err(PublishError::RosterChanged);
+    }
+
+    let mut objects = Vec::new();
+    for planned in plans {
+        let mut object = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
+        // The user is filled in when the plan is executed.
+        object.overrides = planned.overrides.map(|overrides| Overrides { user: None, ..overrides });
+        objects.push(object);
+    }
+
+    let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
+    file.media_type.clone_from(&parameters.media_type);
+
+    // Named inputs are the same for all objects. Inherited ones are looked up again.
+    if parameters.derived_from.is_some()
+        && let Some(first) = plans.first()
+        && let Some(sources) = first.derivation.sources()
+    {
+        file.derived_from = Some(sources.iter().map(|source| (source.uuid, source.version)).collect());
+    }
+    Ok(file)
+}
+
+/// Plans a document again, and fails if the result differs. Approvals are valid only under the roster that the
+/// approvers saw.
+pub fn plan_again(
+    service: &Publisher,
+    native: &[u8],
+    approved: &ApprovedPlan,
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
+    replan(service, native, approved, Markings::AsSaved)
+}
+
+/// Like [`plan_again`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
+pub(in crate::publish) fn plan_held(
+    service: &Publisher,
+    native: &[u8],
+    approved: &ApprovedPlan,
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
+    let is_related = related::applies_to(service.format(approved.file.media_type.as_deref()));
+    let markings = if is_related && approved.approvers.is_empty() { Markings::MayChange } else { Markings::AsSaved };
+    replan(service, native, approved, markings)
+}
+
+/// Whether a document may be marked differently from when its plan was saved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Markings {
+    AsSaved,
+    MayChange,
+}
+
+/// Recovers the parameters with which a plan was made.
+fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanError> {
+    let first = file.objects.first().ok_or(StalePlanError::Document)?;
+    let mut parameters = PublishParameters::of(&first.table, first.overrides);
+    parameters.amendments = file
+        .objects
+        .iter()
+        .flat_map(|object| PublishParameters::amendments_of(&object.table, object.overrides))
+        .collect();
+    parameters.media_type.clone_from(&file.media_type);
+    parameters.derived_from = DerivationInputs::of_plan(file).map(Box::new);
+    Ok(parameters)
+}
+
+/// Plans a document again, checks the result against the saved plan, and attaches that plan's approvals.
+fn replan(
+    service: &Publisher,
+    native: &[u8],
+    approved: &ApprovedPlan,
+    markings: Markings,
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
+    let ApprovedPlan { file, publisher, approvers } = approved;
+    let parameters = restore_parameters(file)?;
+    let mut plans = plan(service, native, &parameters)?;
+    if plans.len() != file.objects.len() {
+        return Err(StalePlanError::Document.into());
+    }
+
+    let is_approved = !approvers.is_empty();
+    for (saved, current) in file.objects.iter().zip(&mut plans) {
+        current.derivation.check()?;
+
+        // A difference is tolerated only if neither the roster nor the policy can have caused it.
+        let is_same_roster = current.roster == file.roster;
+        let is_same_policy = current.plan.audit.bundles == saved.table.bundles;
+        let may_differ = markings == Markings::MayChange && is_same_roster && is_same_policy;
+        if !may_differ {
+            saved.compare(&current.plan, &current.parsed.object.native_digest)?;
+        }
+
+        // Approvals are valid only under the roster that the approvers saw.
+        if !is_same_roster && (is_approved || current.plan.audit.needs_second_person()) {
+            return Err(StalePlanError::Roster.into());
+        }
+
+        if let Some(overrides) = &mut current.overrides {
+            overrides.user = *publisher;
+        }
+        current.plan.audit.approval = match *publisher {
+            Some(user) if is_approved => Some(saved.approval(file.roster, user, approvers)),
+            _ => None,
+        };
+    }
+    Ok((plans, parameters))
+}

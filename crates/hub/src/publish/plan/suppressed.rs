@@ -1,0 +1,143 @@
+//! Keeps erased values and withdrawn content from being published again, whatever their format and whoever sends them.
+
+use std::collections::HashMap;
+
+use cresset_interop::FormatCategory;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_provenance::StoreError;
+
+use crate::order::PublishParameters;
+use crate::publish::intake::numbering;
+use crate::publish::{PlannedPublish, PublishError, Publisher};
+use crate::review::{self, ReviewCandidate};
+use crate::suppression::{ScreeningContext, SuppressionMatch};
+
+/// Key prefix for local objects whose served version is less restricted than a rejected newer one.
+pub(crate) const OUTDATED: &str = "suppression/outdated/";
+
+/// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
+pub(in crate::publish) fn screen(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    user: Option<u32>,
+) -> Result<(), PublishError> {
+    screen_except(service, plans, user, &|_, _| Ok(false))
+}
+
+/// Says whether the content of a withdrawn version may be published again.
+pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>;
+
+/// Records in each plan whether its object has erased or withdrawn content. An imported object may repeat the
+/// withdrawn versions that `is_exempt` accepts.
+pub(in crate::publish) fn screen_except(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    user: Option<u32>,
+    is_exempt: SuppressionExemption<'_>,
+) -> Result<(), PublishError> {
+    let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
+
+    for planned in plans {
+        let object = &planned.parsed.object;
+        // Megabytes of pseudorandom bytes would have a short erased value by chance.
+        if service.catalog.formats.category(&object.media_type) == FormatCategory::Internal {
+            continue;
+        }
+
+        // These two questions read the store, so the screening asks them only when it needs to.
+        let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
+        let has_stated_version =
+            || Ok(has_versions && !numbering::is_numbered_here(service, &object.uuid, object.version)?);
+        let is_imported = planned.foreign.is_some();
+        let may_return = |uuid: &ObjectUuid, version: ObjectVersion| {
+            Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?))
+        };
+
+        let by_operator = user.is_some();
+        let context =
+            ScreeningContext { by_operator, has_stated_version: &has_stated_version, may_return: &may_return };
+        planned.suppressed = screening.check(object, context)?;
+    }
+    Ok(())
+}
+
+/// [`screen`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
+pub(in crate::publish) fn screen_release(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    user: Option<u32>,
+) -> Result<(), PublishError> {
+    screen(service, plans, user)?;
+    note_outdated(service, plans)
+}
+
+/// Schedules the withdrawal of served versions that are less restricted than a rejected newer one.
+pub(in crate::publish) fn note_outdated(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), PublishError> {
+    for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
+        if let Some(served) = wider_version(service, object)? {
+            let name = format!("{OUTDATED}{}", object.uuid.hyphenated());
+            service.store.cursors.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
+            service.suppressions.outdated.notify_one();
+        }
+    }
+    Ok(())
+}
+
+/// Fails if [`screen`] found suppressed content, or an input is invalid.
+pub(in crate::publish) fn check(planned: &PlannedPublish) -> Result<(), PublishError> {
+    planned.derivation.check()?;
+    let Some(SuppressionMatch { cause, unit }) = &planned.suppressed else { return Ok(()) };
+    let place = unit.as_ref().map(|(position, type_name)| format!(" (unit #{position}, {type_name})"));
+    Err(PublishError::Suppressed { cause: *cause, place: place.unwrap_or_default() })
+}
+
+/// The served version of a local object, if `later` states a stricter TLP for any of its elements.
+fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
+    let Some(served) = service.catalog.current(&later.uuid)?.live() else { return Ok(None) };
+    if served.origin != service.me || served.object.version >= later.version {
+        return Ok(None);
+    }
+    let Some(view) = service.catalog.open_if_readable(&served.object)? else { return Ok(None) };
+
+    // The strictest TLP of each served element, by UUID and type.
+    let mut labels = HashMap::<(ObjectUuid, String), _>::new();
+    for unit in view.units().iter() {
+        if let Some(uuid) = unit.uuid {
+            let strictest = labels.entry((uuid, unit.type_name.clone())).or_insert(unit.marking.tlp);
+            *strictest = unit.marking.tlp.max(*strictest);
+        }
+    }
+
+    let erased = service.suppressions.values();
+    for unit in later.units.iter() {
+        let Some(uuid) = unit.uuid else { continue };
+        let Some(served_tlp) = labels.get(&(uuid, unit.type_name.clone())) else { continue };
+        let is_stated = !unit.marking.tlp_is_default && unit.marking.held.is_none();
+
+        // Ignore units with an erased value: it may be the only reason for the restriction, and the served version lacks it.
+        if is_stated && *served_tlp < unit.marking.tlp && !erased.is_in_unit(&unit) {
+            return Ok(Some(served.object.version.0));
+        }
+    }
+    Ok(None)
+}
+
+/// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.
+pub(in crate::publish) fn open_review_cases(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[PlannedPublish],
+    parameters: &PublishParameters,
+    user: Option<u32>,
+) -> Result<review::ResolvedCases, PublishError> {
+    // The queue must not keep what was erased or withdrawn.
+    let candidates = plans.iter().filter(|planned| check(planned).is_ok()).map(|planned| ReviewCandidate {
+        format: service.format(Some(&planned.parsed.object.media_type)),
+        object: &planned.parsed.object,
+        plan: &planned.plan,
+        overrides: planned.overrides,
+        distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
+    });
+    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), parameters, user)?)
+}

@@ -1,0 +1,340 @@
+//! The publish path: from a normalised document to signed leaves in this hub's log. [`release_for`] is its entry.
+//!
+//! It follows `protocol-spec/01-overview.md`, 1.6 (steps 1 to 5), and `protocol-spec/06-policy.md`, 7 to 9. The caller has run the
+//! file through intake, which gives each object a UUID and a version.
+//!
+//! # Steps, and what each refuses
+//!
+//! 1. **Check the hub.** Refuses everything while the first roster is unconfirmed, the hub is leaving, or the disk is full.
+//! 2. **Plan.** Each object is parsed into marked units, and policy decides which hub gets which of them: its *view*. Refuses a
+//!    document that does not parse or is classified, a saved plan that no longer gives the same result, and an object that is marked
+//!    more openly than the inputs named for it. Nothing is planned unless the policy that the roster names is in force.
+//! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
+//!    those withdrawals wait for a confirmation; the publish does not.
+//! 4. **Hold or commit.** During a hold window the publish is only stored, and can be cancelled; it is planned and checked again when
+//!    it is due. A commit opens review cases for unclear units, encrypts each view, and appends the leaves. It refuses an object
+//!    - that has erased or withdrawn content, or a withdrawn input;
+//!    - that belongs to another hub or came by transfer;
+//!    - whose version is withdrawn, outdated, or stored with other content;
+//!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
+//!    - if releases are halted, the log accepts nothing, or the roster or the policy has changed since planning.
+//!
+//! # Invariants
+//!
+//! - A hub gets only the units that policy permits, and the log records that decision ahead of the views, in the same append.
+//! - A version has one content. Publishing it again to the same hubs is harmless.
+//! - A new version supersedes the earlier ones, also for hubs that may not have it.
+//! - In a commit, a refused object releases nothing and does not block the document's other objects.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_interop::Format;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::report::{hold_answer, outcome_answer, planned_answer};
+use super::unconfirmed;
+use crate::error::ServiceError;
+use crate::membership::MembershipSnapshot;
+use crate::order::PublishParameters;
+use crate::publish::hold::conflicts::StillHeld;
+use crate::publish::hold::queue;
+use crate::publish::intake::related;
+use crate::publish::limits::HOLD_SECONDS_MAX;
+use crate::publish::plan::{repeat, suppressed};
+use crate::publish::response::{AffectedObject, PublishResponse, PublishedObject};
+use crate::publish::{ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived};
+use crate::{parallel, publish};
+
+/// Maximum planning attempts if the membership keeps changing.
+const ATTEMPTS: usize = 3;
+
+/// Specifies how a document is published.
+pub enum PublishMode {
+    /// Make a new plan with these recipients and options.
+    Order(PublishParameters),
+    /// Execute a saved plan.
+    Plan(Box<ApprovedPlan>),
+}
+
+/// A document to be released.
+pub struct ReleaseRequest {
+    /// The normalised document.
+    pub native: PublishDocument,
+    /// Its recipients, or a saved plan.
+    pub terms: PublishMode,
+    /// The Unix user who publishes, if known.
+    pub publisher: Option<u32>,
+    /// Hold window in seconds; the configured one if absent.
+    pub hold_s: Option<u64>,
+    /// Whether to store an object locally even if no other hub may receive it.
+    pub keep_at_home: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(in crate::publish) enum PublishCaller {
+    /// A person or script. The response lists the affected stored objects, and a large number of withdrawals needs confirmation.
+    Operator { confirms: bool },
+    /// A gateway, a connector or the hub itself. These cannot confirm, so all resulting withdrawals are applied.
+    Service,
+}
+
+impl ReleaseRequest {
+    /// A request without a hold window, for a version that this hub has made from a stored one.
+    pub(in crate::publish) fn revision(
+        native: PublishDocument,
+        parameters: PublishParameters,
+        publisher: Option<u32>,
+    ) -> Self {
+        Self { native, terms: PublishMode::Order(parameters), publisher, hold_s: Some(0), keep_at_home: true }
+    }
+
+    pub(in crate::publish) fn format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
+        service.format(match &self.terms {
+            PublishMode::Order(parameters) => parameters.media_type.as_deref(),
+            PublishMode::Plan(approved) => approved.file.media_type.as_deref(),
+        })
+    }
+}
+
+/// The plans for a document under one membership snapshot.
+pub(in crate::publish) struct DocumentPlans {
+    pub(in crate::publish) membership: Arc<MembershipSnapshot>,
+    pub(in crate::publish) plans: Vec<PlannedPublish>,
+    pub(in crate::publish) parameters: PublishParameters,
+}
+
+impl DocumentPlans {
+    /// Plans each object of a request, and flags those that have erased or withdrawn content.
+    pub(in crate::publish) fn of(service: &Publisher, request: &ReleaseRequest) -> Result<Self, ServiceError> {
+        let membership = service.membership.snapshot();
+        let (mut plans, parameters) = match &request.terms {
+            PublishMode::Order(parameters) => {
+                (publish::plan(service, &request.native.bytes(), parameters)?, parameters.clone())
+            }
+            PublishMode::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
+        };
+
+        suppressed::screen_release(service, &mut plans, request.publisher)?;
+        Ok(Self { membership, plans, parameters })
+    }
+}
+
+/// For each plan, the other stored objects that it changes. Empty for formats whose documents do not depend on each other.
+pub(in crate::publish) fn forecast(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[PlannedPublish],
+    parameters: &PublishParameters,
+    is_confirmed: bool,
+) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
+    if !related::applies_to(service.format(parameters.media_type.as_deref())) {
+        return Ok(Vec::new());
+    }
+
+    let mut affected = super::forecast::forecast(service, native, plans)?;
+    if !is_confirmed {
+        unconfirmed::flag(&mut affected);
+    }
+    Ok(affected)
+}
+
+/// [`release_for`] for a gateway, a connector or the hub itself.
+pub(in crate::publish) fn release(
+    service: &Publisher,
+    request: &ReleaseRequest,
+) -> Result<PublishResponse, ServiceError> {
+    release_for(service, request, PublishCaller::Service)
+}
+
+/// Publishes a normalised document now, or puts it on hold. The module comment says what each step refuses.
+pub(in crate::publish) fn release_for(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    caller: PublishCaller,
+) -> Result<PublishResponse, ServiceError> {
+    // 1. Check that this hub can publish at all.
+    service.check_may_publish()?;
+
+    // Later STIX documents must be able to tell an object's own marking from the label that the operator added.
+    if related::applies_to(request.format(service)) {
+        related::note_self_marked(&service.store, &request.native.bytes())?;
+    }
+
+    let is_urgent = matches!(&request.terms, PublishMode::Order(parameters) if parameters.urgent);
+    parallel::with_urgency(is_urgent, || {
+        // 2. Parse the document, and let policy decide which hub gets which units.
+        let draft = DocumentPlans::of(service, request)?;
+
+        // 3. Find the stored objects that change, and record the withdrawals that must wait for the operator.
+        let mut affected = Vec::new();
+        if let PublishCaller::Operator { confirms } = caller {
+            affected = forecast(service, &request.native.bytes(), &draft.plans, &draft.parameters, confirms)?;
+            unconfirmed::note(service, &draft.plans, &affected)?;
+        }
+
+        // 4. Put the plans on hold, or check, encrypt and log them now.
+        let mut response = carry_out(service, request, draft)?;
+
+        // A refused object has changed nothing, so report the forecast only for the others.
+        for (object, affected) in response.objects.iter_mut().zip(affected) {
+            if object.refused.is_none() {
+                object.affected = affected;
+            }
+        }
+        Ok(response)
+    })
+}
+
+/// Holds or commits a planned document, and warns of publishes of the same versions that stay on hold.
+pub(in crate::publish) fn carry_out(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
+    let still_held = StillHeld::find(service, &draft.plans);
+    let mut response = carry_out_with_retries(service, request, draft)?;
+    still_held.warn(&mut response.objects);
+    Ok(response)
+}
+
+fn carry_out_with_retries(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    mut draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
+    for _ in 1..ATTEMPTS {
+        let membership = draft.membership.clone();
+        let result = hold_or_release(service, request, draft);
+        let is_same_membership = Arc::ptr_eq(&membership, &service.membership.snapshot());
+        if result.is_ok() || is_same_membership || matches!(request.terms, PublishMode::Plan(_)) {
+            return result;
+        }
+
+        // The membership changed before anything was released. Redo the plan and the hold window, as the new plan may release more.
+        draft = DocumentPlans::of(service, request)?;
+    }
+    hold_or_release(service, request, draft)
+}
+
+pub(in crate::publish) fn check_hold_time(seconds: u64) -> Result<(), ServiceError> {
+    if seconds > HOLD_SECONDS_MAX {
+        return Err(ServiceError::usage(format!("the hold time must not exceed {} days", HOLD_SECONDS_MAX / 86_400)));
+    }
+    Ok(())
+}
+
+fn hold_or_release(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
+    let DocumentPlans { plans, parameters, .. } = draft;
+    let window_s = match request.hold_s {
+        Some(requested) => requested,
+        None if parameters.urgent => 0,
+        None => service.checks.window_s(plans.iter().map(|planned| &planned.quality)),
+    };
+    check_hold_time(window_s)?;
+
+    if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
+        return at_once(service, request, plans, &parameters);
+    }
+    put_on_hold(service, request, plans, &parameters, window_s)
+}
+
+/// Stores a planned document, to be released after `window_s` seconds unless it is cancelled.
+fn put_on_hold(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    mut plans: Vec<PlannedPublish>,
+    parameters: &PublishParameters,
+    window_s: u64,
+) -> Result<PublishResponse, ServiceError> {
+    // The release checks these again, but only now can the publisher be told of a refusal.
+    for planned in &mut plans {
+        publish::preview(service, planned, parameters)?;
+        suppressed::check(planned)?;
+        repeat::check(service, planned)?;
+        publish::check_second_person(service, planned)?;
+        publish::check_quality(service, planned)?;
+    }
+    let objects = plans.iter().map(|planned| planned_answer(service, planned)).collect();
+
+    // Save the plan with the document, so that the release can tell whether it is out of date.
+    let saved_plan = match &request.terms {
+        PublishMode::Plan(approved) => ApprovedPlan::clone(approved),
+        PublishMode::Order(_) => ApprovedPlan {
+            file: publish::write_down(service, &plans, parameters)?,
+            publisher: request.publisher,
+            approvers: BTreeSet::new(),
+        },
+    };
+    let (number, held) = queue::put(service, &request.native.bytes(), saved_plan, window_s)?;
+
+    if parameters.derived_from.is_some() {
+        for planned in &plans {
+            derived::record_on_hold(service, planned)?;
+        }
+    }
+
+    Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
+}
+
+/// Marks the versions that must be stored although they go to no hub. A dry run and a release both decide it here.
+pub(in crate::publish) fn keep_unreleased(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+) -> Result<(), ServiceError> {
+    if !plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        return Ok(());
+    }
+
+    // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
+    let holds = queue::list(service).map_err(ServiceError::internal)?;
+    let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
+    for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+        let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
+        planned.keep_at_home |= on_hold.range(earlier).next().is_some();
+        publish::hold::embargo::keep(service, planned);
+    }
+    Ok(())
+}
+
+/// Executes the plans of a document without a hold window. The refusal of its only object is an error; with several
+/// objects, the response reports each refusal.
+fn at_once(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    mut plans: Vec<PlannedPublish>,
+    parameters: &PublishParameters,
+) -> Result<PublishResponse, ServiceError> {
+    // Store the review cases first, so that a crash loses none.
+    let resolved_cases =
+        suppressed::open_review_cases(service, &request.native.bytes(), &plans, parameters, request.publisher)?;
+
+    for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+        planned.keep_at_home |= request.keep_at_home;
+    }
+    keep_unreleased(service, &mut plans)?;
+
+    // Only a retry reads the document again, so save memory while its views are encrypted.
+    request.native.compress();
+
+    let is_single_object = plans.len() == 1;
+    let mut objects = Vec::new();
+    let mut refused = BTreeSet::new();
+    for outcome in publish::execute(service, plans, parameters) {
+        match outcome_answer(service, outcome) {
+            Ok(object) => objects.push(object),
+            Err((_, error)) if is_single_object => return Err(error),
+            Err((object, error)) => {
+                refused.extend(ObjectUuid::parse_hyphenated(&object.uuid));
+                objects.push(PublishedObject { refused: Some(error.to_string()), ..*object });
+            }
+        }
+    }
+
+    resolved_cases.clear(&service.review, &refused)?;
+    Ok(PublishResponse { objects, plan: None, hold: None })
+}

@@ -1,0 +1,7 @@
+//! Takes a document through the other stages, and reports the result.
+
+pub(super) mod dispatch;
+pub(super) mod forecast;
+pub(super) mod next_version;
+pub mod report;
+pub mod unconfirmed;

@@ -1,0 +1,117 @@
+//! Plans the next version of a stored STIX document: the same content, re-marked against the currently stored objects.
+
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{self, Graph, MarkingChange};
+use cresset_policy::Overrides;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use crate::catalog::VERSION_STEP;
+use crate::error::{ErrorKind, ServiceError};
+use crate::order::{EventAmendment, PublishParameters};
+use crate::publish::intake::related::cache::OpenedStixDocument;
+use crate::publish::intake::related::lookup::{StixLookup, is_own_stix, open};
+use crate::publish::plan::planner::plan_objects;
+use crate::publish::response::{AffectedObject, RepublishEffect};
+use crate::publish::versions::affected;
+use crate::publish::versions::history::{self, PublishedVersion};
+use crate::publish::{PlannedPublish, PublishError, Publisher, plan_as_marked, preview};
+use crate::review;
+
+/// A version that is planned, and not published.
+pub(crate) struct NextVersion {
+    pub(crate) native: Vec<u8>,
+    pub(crate) parameters: PublishParameters,
+    pub(crate) planned: PlannedPublish,
+    pub(crate) change: MarkingChange,
+    /// A reviewer has decided to keep the held parts of the stored version at this hub.
+    pub(crate) is_kept: bool,
+    stored: Arc<OpenedStixDocument>,
+}
+
+impl NextVersion {
+    /// Recomputes a document's markings and plans its next version; `None` if it is withdrawn, imported or not this hub's STIX.
+    /// `cause` is the document that triggered this. If it is given, existing restrictions are kept.
+    pub(crate) fn plan(
+        lookup: &mut StixLookup<'_>,
+        uuid: &ObjectUuid,
+        cause: Option<&ObjectUuid>,
+    ) -> Result<Option<Self>, ServiceError> {
+        let service = lookup.service;
+        let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
+        if service.catalog.is_imported(uuid)? {
+            return Ok(None);
+        }
+
+        let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
+            return Err(ServiceError::integrity("cannot read the stored document"));
+        };
+
+        // Write the stored content as a document with the next version number.
+        let current = record.object.version;
+        let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
+        let native = match cause {
+            Some(cause) => graph::restated(&view, &stored.graph, version, cause),
+            None => graph::reassessed(&view, &stored.graph, version),
+        };
+        let native = native.map_err(ServiceError::integrity)?;
+        drop(view);
+
+        // Mark and plan it like a new document, addressed like the stored one.
+        let parameters = next_order(service, uuid, (current, version))?;
+        let snapshot = service.membership.snapshot();
+        let engine = service.policy.for_release(&snapshot).map_err(PublishError::from)?;
+        let objects = crate::publish::intake::related::read_among(lookup, &engine, &native)?;
+        let planned = plan_objects(service, &snapshot, &engine, &native, objects, &parameters)?.pop();
+        let planned = planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))?;
+
+        let change = graph::compare(&stored.units, &planned.parsed.object.units);
+        let is_kept = review::is_settled(&service.review, uuid, current)?;
+        Ok(Some(Self { native, parameters, planned, change, is_kept, stored }))
+    }
+
+    /// Whether the hub should publish this version automatically.
+    pub(crate) fn is_due(&self) -> bool {
+        self.change >= MarkingChange::Stricter || (self.change == MarkingChange::Wider && !self.is_kept)
+    }
+
+    pub(crate) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
+        let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
+        let effect = match self.change {
+            MarkingChange::None | MarkingChange::Wider => RepublishEffect::Released,
+            _ if is_blocked => RepublishEffect::Recalled,
+            MarkingChange::Stricter => RepublishEffect::Restricted,
+            MarkingChange::Mixed => RepublishEffect::Changed,
+        };
+
+        let mut recalled = match effect {
+            RepublishEffect::Recalled => {
+                plan_as_marked(service, self.planned.parsed.clone(), &self.parameters.to_nobody())?.pop()
+            }
+            _ => None,
+        };
+        let planned = recalled.as_mut().unwrap_or(&mut self.planned);
+        preview(service, planned, &self.parameters)?;
+
+        let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
+        Ok(AffectedObject { objects, ..affected::describe(service, planned, effect)? })
+    }
+}
+
+/// Whether an error is caused by the document itself, so that retrying would not help.
+pub(crate) fn is_permanent(error: &ServiceError) -> bool {
+    matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity)
+}
+
+fn next_order(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    (current, next): (ObjectVersion, ObjectVersion),
+) -> Result<PublishParameters, ServiceError> {
+    let (_, mut parameters) = history::current(service, uuid)?;
+    let before = PublishedVersion::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
+    let overrides =
+        before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
+    parameters.amendments.insert((*uuid, next), EventAmendment { overrides, ..EventAmendment::default() });
+    Ok(parameters)
+}

@@ -1,0 +1,358 @@
+//! Builds the response to a publish from its plans and outcomes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_policy::plan::HubPlan;
+use cresset_policy::plan::file::PlannedObject;
+use cresset_policy::{DeliveryMode, Engine, ReleaseAudit};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::AppendResponse;
+use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::queues::QueueNumber;
+use smol_str::{SmolStr, ToSmolStr, format_smolstr};
+
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::publish::hold::queue::HeldPublish;
+use crate::publish::queued::QueueReason;
+use crate::publish::response::{
+    DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
+    NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
+};
+use crate::publish::versions::affected::countries;
+use crate::publish::{ExecutionOutcome, PlannedPublish, SubmittedPublish};
+use crate::review;
+
+/// Describes a plan for the publisher, with the recipients that are not connected and any trouble with the journal.
+pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> PublishedObject {
+    let mut object = plan_answer(&service.policy.current(), planned);
+    if object.refused.is_none() {
+        object.queued = service.queued(planned);
+    }
+
+    if planned.has_unjournaled_openings {
+        object.warnings.push(
+            "the journal does NOT record this release, so its TLP:RED parts may be impossible to withdraw after a lost disk; \
+             make a backup now, and check the disks and the connections to other hubs"
+                .to_owned(),
+        );
+    }
+
+    if service.unjournaled.lock().contains_key(&planned.plan.object) {
+        object.warnings.push(
+            "the journal does NOT record yet that its earlier versions are superseded, so a restore could bring them back; \
+             check the disks of the database and of `fence_dir`, and keep the hub running, since it retries"
+                .to_owned(),
+        );
+    }
+
+    // If the suggested command answers a review case, fill in the case's number.
+    if let Some(reason) = &mut object.not_released
+        && let Some(command) = &mut reason.command
+        && command.contains(" ID ")
+        && let Ok(Some(number)) = review::open_number(&service.review, &planned.plan.object)
+    {
+        *command = command.replace(" ID ", &format!(" {} ", number.0));
+    }
+    object
+}
+
+/// Describes what a plan, made with the given policy engine, gives to each hub. The fields that depend on its
+/// execution stay empty.
+pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject {
+    let plan = &planned.plan;
+    let label_unit = |index: u32| match plan.units.get(index as usize) {
+        Some(unit) => label(index, unit.kind, &unit.type_name, unit.marking.tlp),
+        None => unknown(index),
+    };
+    let delivery_mode = |hub: &HubPlan| Some(plan.views.get(hub.view?)?.carriage);
+
+    let unclear = plan.unclear().into_iter().map(|question| UnclearUnits {
+        rule: question.rule.id.clone(),
+        words: question.rule.words.clone(),
+        units: question.units,
+    });
+    let not_released = planned.obstacle.clone().map(|obstacle| NotReleasedReason {
+        reason: obstacle.reason,
+        command: obstacle.command,
+        kept_here: planned.is_kept_here,
+    });
+
+    PublishedObject {
+        uuid: plan.object.hyphenated(),
+        version: plan.version.0,
+        units: plan.units.len(),
+        hubs: hub_releases(&plan.hubs, &delivery_mode, &label_unit),
+        queued: Vec::new(),
+        views: Vec::new(),
+        release: None,
+        refused: crate::publish::plan::suppressed::check(planned).err().map(|error| error.to_string()),
+        unclear: unclear.collect(),
+        second_person: second_person(&plan.audit, engine),
+        quality: planned.quality.clone(),
+        warnings: warnings(planned),
+        overridden: planned.interventions().map(|interventions| interventions.to_string()),
+        not_released,
+        earlier: describe_earlier_versions(planned),
+        superseded_at: superseded_at(planned),
+        affected: Vec::new(),
+        inputs: planned.derivation.sources().map(BTreeSet::len).filter(|count| *count > 0),
+        feed: None,
+    }
+}
+
+fn describe_earlier_versions(planned: &PlannedPublish) -> Vec<EarlierVersion> {
+    let mut versions = Vec::new();
+    for holders in &planned.earlier {
+        let hubs = planned.plan.hubs.iter().filter(|hub| holders.hubs.contains(&hub.hub));
+        versions.push(EarlierVersion {
+            version: holders.version.0,
+            tlp: holders.tlp.to_string(),
+            hubs: hubs.map(|hub| hub.country.to_string()).collect(),
+            notified: holders.notified,
+        });
+    }
+    versions
+}
+
+fn superseded_at(planned: &PlannedPublish) -> Vec<String> {
+    let Some(superseded) = &planned.superseded else { return Vec::new() };
+    let hubs = planned.plan.hubs.iter().filter(|hub| superseded.was_given_to(&hub.hub));
+    hubs.map(|hub| hub.country.to_string()).collect()
+}
+
+fn warnings(planned: &PlannedPublish) -> Vec<String> {
+    let mut warnings = Vec::from_iter(planned.parsed.warnings.iter().map(ToString::to_string));
+    if planned.has_unknown_holders {
+        warnings.push(
+            "the record of its earlier recipients was lost in a restore, so a restriction may miss hubs that got TLP:RED parts; \
+             run `cresset recover` if you have not, or else tell those hubs yourself"
+                .to_owned(),
+        );
+    }
+
+    let holders = planned.plan.hubs.iter().filter(|hub| planned.remaining_holders.contains(&hub.hub));
+    let holders = Vec::from_iter(holders.map(|hub| hub.country.to_string()));
+    if !holders.is_empty() {
+        warnings.push(format!(
+            "these hubs still have this version, or parts of it, although it is no longer addressed to them: {}; \
+             to take it away, change the object and publish that newer version without them",
+            holders.join(", ")
+        ));
+    }
+    warnings
+}
+
+/// The response for a saved plan, with the current names of rules and hubs.
+pub fn saved_plan_response(service: &Publisher, object: &PlannedObject) -> PublishedObject {
+    let engine = service.policy.current();
+    let snapshot = service.membership.snapshot();
+    let table = &object.table;
+
+    // A saved plan has no content, so each unit is labelled from its name and its marking class.
+    let tlps = list_unit_tlps(table);
+    let names: Vec<_> = object.unit_names().collect();
+    let label_unit = |index: u32| match (names.get(index as usize), tlps.get(index as usize)) {
+        (Some(name), Some(tlp)) => label(index, name.kind, &name.type_name, *tlp),
+        _ => unknown(index),
+    };
+    let delivery_mode = |hub: &HubPlan| infer_delivery_mode(hub, &tlps);
+    let domain = |hub: &HubId| snapshot.roster.hub(hub).map(|hub| hub.domain.clone()).unwrap_or_default();
+
+    PublishedObject {
+        uuid: table.object.hyphenated(),
+        version: table.version.0,
+        units: names.len(),
+        hubs: hub_releases(&table.hub_plans(&engine, &domain), &delivery_mode, &label_unit),
+        second_person: second_person(table, &engine),
+        overridden: object.overrides.map(|overrides| overrides.to_string()),
+        ..PublishedObject::default()
+    }
+}
+
+/// The TLP of each unit. One whose class is missing counts as TLP:RED.
+fn list_unit_tlps(table: &ReleaseAudit) -> Vec<Tlp> {
+    let classes = table.unit_classes().map(|class| table.classes.get(class as usize));
+    classes.map(|class| class.map_or(Tlp::Red, |class| class.tlp)).collect()
+}
+
+/// A view with TLP:RED in it is delivered directly. `None` if the hub gets nothing.
+fn infer_delivery_mode(hub: &HubPlan, unit_tlps: &[Tlp]) -> Option<DeliveryMode> {
+    let strictest = hub.released.iter().filter_map(|unit| unit_tlps.get(*unit as usize)).max()?;
+    Some(if *strictest == Tlp::Red { DeliveryMode::Direct } else { DeliveryMode::Audience })
+}
+
+fn second_person(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleDescription> {
+    let rules = table.second_person_rules(engine);
+    rules.iter().map(|rule| RuleDescription { rule: rule.id.clone(), words: rule.words.clone() }).collect()
+}
+
+/// Lists the released and withheld units for each hub, and how they are delivered.
+fn hub_releases(
+    hubs: &[HubPlan],
+    delivery_mode: &dyn Fn(&HubPlan) -> Option<DeliveryMode>,
+    label_unit: &dyn Fn(u32) -> UnitLabel,
+) -> Vec<HubRelease> {
+    let mut releases: Vec<HubRelease> = Vec::new();
+    for hub in hubs {
+        // Hubs with identical plans share their lists, because an event can have 200,000 units.
+        let is_alike =
+            |other: &HubPlan| Arc::ptr_eq(&other.released, &hub.released) && Arc::ptr_eq(&other.held, &hub.held);
+        let (released, held) = match hubs.iter().zip(&releases).find(|(other, _)| is_alike(other)) {
+            Some((_, alike)) => (alike.released.clone(), alike.held.clone()),
+            None => (hub.released.iter().map(|unit| label_unit(*unit)).collect(), held_units(hub, label_unit)),
+        };
+
+        let carrier = match delivery_mode(hub) {
+            Some(DeliveryMode::Audience) => DeliveryMethod::Audience,
+            Some(DeliveryMode::Direct) => DeliveryMethod::Direct,
+            None => DeliveryMethod::Nothing,
+        };
+        let country = hub.country.to_string();
+        let domain = hub.domain.clone();
+        releases.push(HubRelease { country, domain, released, held, carrier });
+    }
+    releases
+}
+
+fn held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
+    let mut texts = BTreeMap::new();
+    let held = hub.held.iter().map(|held| {
+        let shared = held.rules.first().map(|rule| {
+            texts.entry(&rule.id).or_insert_with(|| (SmolStr::new(&rule.id), SmolStr::new(&rule.words))).clone()
+        });
+        let (rule, words) = shared.unwrap_or_default();
+        HeldUnit { unit: label(held.unit), rule, words }
+    });
+    held.collect()
+}
+
+fn label(index: u32, kind: UnitKind, type_name: &str, tlp: Tlp) -> UnitLabel {
+    let kind = cresset_policy::render::kind_name(kind);
+    UnitLabel { position: index as usize, label: format_smolstr!("{kind} {type_name}"), tlp: tlp.to_smolstr() }
+}
+
+fn unknown(index: u32) -> UnitLabel {
+    UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
+}
+
+pub(crate) fn outcome_answer(
+    service: &Publisher,
+    outcome: ExecutionOutcome,
+) -> Result<PublishedObject, (Box<PublishedObject>, ServiceError)> {
+    let (planned, error) = match outcome {
+        ExecutionOutcome::Unreleased(planned) => return Ok(planned_answer(service, &planned)),
+        ExecutionOutcome::Refused(planned, error) => (planned, error.into()),
+        ExecutionOutcome::Published(published) => match published_answer(service, &published) {
+            Ok(answer) => return Ok(answer),
+            Err(error) => (Box::new(published.planned), error),
+        },
+    };
+    Err((Box::new(PublishedObject { queued: Vec::new(), ..planned_answer(service, &planned) }), error))
+}
+
+/// Where the log writer has put an append, as far as that is known.
+struct AppendPosition {
+    state: LeafState,
+    first_index: Option<u64>,
+    tree_size: Option<u64>,
+}
+
+/// Reads the log writer's response, and fails if the append was not accepted.
+fn check_append_response(service: &Publisher, response: &AppendResponse) -> Result<AppendPosition, ServiceError> {
+    let (state, first, tree_size) = match *response {
+        AppendResponse::Signed { first, size } => (LeafState::Signed, Some(first), Some(size.0)),
+        AppendResponse::Pending { first } => (LeafState::Pending, Some(first), None),
+        AppendResponse::Queued => (LeafState::Pending, None, None),
+        AppendResponse::Repeated { first } => (LeafState::Repeated, first, None),
+
+        AppendResponse::Busy => return Err(ServiceError::busy()),
+        AppendResponse::TooLarge => {
+            return Err(ServiceError::usage("the document needs more log entries than fit in one write")
+                .hint("publish it in parts"));
+        }
+        AppendResponse::Unavailable => {
+            // The writer timed out; the disk may show why.
+            service.store.try_writing()?;
+            return Err(ServiceError::internal("the log is not accepting entries")
+                .hint("check the disk; the hub's log file has the cause"));
+        }
+        AppendResponse::Refused(ref error) => return Err(ServiceError::from(&**error)),
+    };
+    Ok(AppendPosition { state, first_index: first.map(|index| index.0), tree_size })
+}
+
+/// Describes the leaf at `offset` in an append. Of a repeated publish, only the first index is known.
+fn describe_leaf(
+    service: &Publisher,
+    published: &SubmittedPublish,
+    append: &AppendPosition,
+    offset: usize,
+) -> LeafPosition {
+    let is_repeat = append.state == LeafState::Repeated;
+    LeafPosition {
+        state: append.state,
+        origin: service.log.origin.to_string(),
+        index: if is_repeat && offset > 0 { None } else { append.first_index.map(|first| first + offset as u64) },
+        size: append.tree_size,
+        leaf_hash: if is_repeat { None } else { published.leaf_hashes.get(offset).cloned() },
+    }
+}
+
+/// Describes an object that went to the log writer, with the position of each leaf. Fails if the writer did not accept it.
+fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result<PublishedObject, ServiceError> {
+    let append = check_append_response(service, &published.answer)?;
+
+    let snapshot = service.membership.snapshot();
+    let mut views = Vec::new();
+    for leaf in &published.views {
+        let Some(view) = published.planned.plan.views.get(leaf.view) else { continue };
+        views.push(PublishedView {
+            recipients: countries(&snapshot, &view.hubs),
+            units: view.units.len(),
+            bytes: leaf.bytes,
+            direct: view.carriage == DeliveryMode::Direct,
+            leaf: describe_leaf(service, published, &append, leaf.position),
+        });
+    }
+
+    let release = Some(describe_leaf(service, published, &append, published.release));
+    let mut object = PublishedObject { views, release, ..planned_answer(service, &published.planned) };
+
+    if append.state == LeafState::Repeated {
+        // A hub that is away now may have fetched an announced view the first time.
+        let is_direct = object.views.iter().any(|view| view.direct);
+        object.queued = if is_direct { service.still_queued(&published.planned.plan.object)? } else { Vec::new() };
+        // Direct views have just been queued again. As in a first publish, that is no news for a connected hub.
+        object.queued.retain(|hub| hub.reason != QueueReason::Sending);
+    }
+    Ok(object)
+}
+
+/// The response for a publish on hold.
+pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {
+    let snapshot = service.membership.snapshot();
+
+    // Nothing is released before the due time.
+    let is_tried = held.refused.is_some() || held.due <= service.log.now();
+    let objects = held.objects.iter().map(|(uuid, version)| {
+        let versions =
+            if is_tried { service.store.catalog.object_records(uuid).unwrap_or_default() } else { Vec::new() };
+        let is_released =
+            versions.iter().any(|record| record.object.version == *version && record.standing == ObjectStatus::Own);
+        HeldObject { uuid: uuid.hyphenated(), version: version.0, out: is_released }
+    });
+
+    HoldResponse {
+        id: number.0,
+        since: held.since.0,
+        due: held.due.0,
+        by: held.publisher,
+        objects: objects.collect(),
+        recipients: countries(&snapshot, &held.hubs),
+        refused: held.refused.clone(),
+    }
+}

@@ -1,9 +1,0 @@
-//! Publishes stored STIX documents again when their markings change. [`related`](super::related) works out the markings.
-
-mod answers;
-mod propagate;
-mod reassess;
-
-pub use answers::MarkingAnswers;
-pub(super) use propagate::after_release;
-pub(crate) use propagate::run;

@@ -1,0 +1,9 @@
+//! Publishes stored STIX documents again when their markings change. [`related`](crate::publish::related) works out the markings.
+
+mod answers;
+mod propagate;
+mod reassess;
+
+pub use answers::MarkingAnswers;
+pub(in crate::publish) use propagate::after_release;
+pub(crate) use propagate::run;

@@ -1,0 +1,338 @@
+//! Re-marks the stored documents that depend on a new one, and publishes those that change.
+//!
+//! A request does this before responding. A background task on the change feed covers held publishes and interrupted requests.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use cresset_interop::stix::graph::{self, Link, MarkingChange};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+
+use crate::catalog::{self, ChangeKind, Cursor, Follower};
+use crate::error::{ErrorKind, ServiceError};
+use crate::order::PublishParameters;
+use crate::publish::Publisher;
+use crate::publish::intake::related::dependents::{self, ChangedDocument};
+use crate::publish::intake::related::lookup::{StixLookup, VisitControl, is_own_stix};
+use crate::publish::release::dispatch::{self, ReleaseRequest};
+use crate::publish::release::next_version::{self, NextVersion};
+use crate::publish::response::PublishResponse;
+use crate::review;
+
+/// Maximum versions remembered as propagated. Forgetting one only repeats its lookups.
+const DONE_MAX: usize = 100_000;
+/// Maximum changes searched to detect concurrent requests.
+const CONCURRENT_MAX: usize = 256;
+const LISTED_MAX: usize = 5;
+
+/// A document to re-mark.
+#[derive(Clone, Copy)]
+struct PropagationTask {
+    document: ObjectUuid,
+    /// The document or marking definition whose change reaches it.
+    cause: ObjectUuid,
+    /// The log index of that change.
+    index: u64,
+}
+
+/// Which documents the propagation of a version re-marks first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PropagationScope {
+    Dependents,
+    /// For a version that may have been marked without knowledge of a concurrent one.
+    ItselfAndDependents,
+}
+
+struct RepublishedVersion {
+    record: ObjectRecord,
+    /// Whether only the restricting part of a mixed change was applied.
+    is_partial: bool,
+}
+
+/// Follows the change feed for as long as the node runs.
+pub(crate) async fn run(service: Arc<Publisher>) {
+    let handle = |changes: &[catalog::Change]| -> Result<(), ServiceError> {
+        if changes.iter().any(|change| change.kind != ChangeKind::Stored) {
+            service.related.opened.clear();
+            changes.iter().for_each(|change| service.related.id_sets.forget(change.record.object));
+        }
+
+        // Documents published before the upgrade must not trigger withdrawals without the operator's knowledge.
+        let since = service.catalog.link_earlier_documents(service.log.now())?;
+        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
+
+        // One failing document must not delay the others.
+        let results = new.map(|record| spread(&service, record, PropagationScope::ItselfAndDependents));
+        let failures = Vec::from_iter(results.filter_map(Result::err));
+        failures.into_iter().next().map_or(Ok(()), Err)
+    };
+    Follower::new(service.catalog.clone(), "related").changes(handle).await;
+}
+
+/// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
+pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, response: &mut PublishResponse) {
+    let scope = match find_stored_if_alone(service, before, response) {
+        Some(stored) => {
+            // Each document in the request was already marked against the preceding ones.
+            for object in stored {
+                service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
+            }
+            PropagationScope::Dependents
+        }
+        // Documents from concurrent requests were marked without knowledge of each other.
+        None => PropagationScope::ItselfAndDependents,
+    };
+
+    // The documents are published by now, so a failure is only a warning.
+    for object in response.objects.iter_mut().filter(|object| object.release.is_some()) {
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
+        let warning = match propagate_live_version(service, &uuid, scope) {
+            Ok(changed) if changed.is_empty() => continue,
+            Ok(changed) => format!("it changes stored STIX objects; published again: {}", listed(&changed)),
+            Err(error) => format!("stored STIX objects that depend on it are not updated yet: {error}"),
+        };
+        object.warnings.push(warning);
+    }
+}
+
+/// The local STIX versions that changed since `before`. `None` unless they all evidently belong to this request.
+fn find_stored_if_alone(service: &Publisher, before: Cursor, response: &PublishResponse) -> Option<Vec<ObjectRef>> {
+    let own_uuids: BTreeSet<String> = response.objects.iter().map(|object| object.uuid.clone()).collect();
+    let page = service.catalog.feed(before, CONCURRENT_MAX + own_uuids.len()).next_page().ok()?;
+    if page.more {
+        return None;
+    }
+
+    let mut stored = Vec::new();
+    for change in page.items.iter().filter(|change| is_own_stix(&change.record)) {
+        if !own_uuids.contains(&change.record.object.uuid.hyphenated()) {
+            return None;
+        }
+        stored.push(change.record.object);
+    }
+    Some(stored)
+}
+
+fn propagate_live_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    scope: PropagationScope,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    match service.catalog.current(uuid)?.live() {
+        Some(record) => spread(service, &record, scope),
+        None => Ok(BTreeSet::new()),
+    }
+}
+
+/// Re-marks the documents that refer to a marking definition, other than `except`.
+pub(super) fn after_answer(
+    service: &Publisher,
+    definition: ObjectUuid,
+    except: &ObjectUuid,
+) -> Result<(), ServiceError> {
+    let mut waiting = BTreeSet::new();
+    StixLookup::new(service)?.each_holder(&BTreeSet::from_iter(Link::to_namers(definition)), except, |_, holder| {
+        waiting.insert(holder.uuid);
+        VisitControl::Next
+    })?;
+
+    // The background task must not advance past a new version before its dependents are updated.
+    let _propagation_lock = service.related.spreading.enter(waiting.clone());
+    let queue =
+        waiting.into_iter().map(|document| PropagationTask { document, cause: definition, index: u64::MAX }).collect();
+    process_propagation_queue(service, queue).map(drop)
+}
+
+fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
+    let mut names = Vec::from_iter(documents.iter().take(LISTED_MAX).map(ObjectUuid::hyphenated));
+    names.extend((documents.len() > LISTED_MAX).then(|| format!("and {} more", documents.len() - LISTED_MAX)));
+    names.join(", ")
+}
+
+/// Propagates a version's markings to the stored documents that depend on it, and returns those that were published again.
+fn spread(
+    service: &Publisher,
+    new: &ObjectRecord,
+    scope: PropagationScope,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    let related = &service.related;
+    let uuid = new.object.uuid;
+    let index = new.object.index.0;
+
+    // Like received documents, imported ones do not take part in propagation.
+    if service.catalog.is_imported(&uuid)? {
+        return Ok(BTreeSet::new());
+    }
+
+    // Both the request and the background task come here. The second gets the result of the first.
+    let _propagation_lock = related.spreading.enter([uuid].into());
+    let earlier_result = {
+        // A thread that has just created this version marks it as done before it releases the lock.
+        let _marking_lock = related.marking.enter([uuid].into());
+        related.progress.lock().done.get(&new.object).cloned()
+    };
+    if let Some(changed) = earlier_result {
+        return Ok(changed);
+    }
+
+    let mut queue = VecDeque::new();
+    if scope == PropagationScope::ItselfAndDependents {
+        queue.push_back(PropagationTask { document: uuid, cause: uuid, index });
+    }
+    for document in dependents(service, new)? {
+        queue.push_back(PropagationTask { document, cause: uuid, index });
+    }
+    let changed = process_propagation_queue(service, queue)?;
+
+    // Keep the memory bounded. Forgetting a version only repeats its lookups.
+    let mut progress = related.progress.lock();
+    if progress.done.len() >= DONE_MAX {
+        progress.done.clear();
+        progress.marked_at.clear();
+    }
+    progress.done.insert(new.object, changed.clone());
+    Ok(changed)
+}
+
+/// Re-marks the queued documents and, transitively, the dependents of those that change.
+fn process_propagation_queue(
+    service: &Publisher,
+    mut queue: VecDeque<PropagationTask>,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    let mut changed = BTreeSet::<ObjectRef>::new();
+    let mut first_error = None::<ServiceError>;
+
+    // One failing document must not keep a restriction from the others, so errors wait until the end.
+    while let Some(task) = queue.pop_front() {
+        match process_propagation_task(service, task) {
+            Ok(None) => {}
+            Ok(Some(RepublishedVersion { record, is_partial })) => {
+                let index = record.object.index.0;
+                changed.insert(record.object);
+                match dependents(service, &record) {
+                    Ok(documents) => {
+                        for document in documents {
+                            queue.push_back(PropagationTask { document, cause: task.document, index });
+                        }
+                    }
+                    Err(error) => first_error = first_error.or(Some(error.into())),
+                }
+
+                // Only its restrictions were applied, so the wider markings need another version.
+                if is_partial {
+                    queue.push_back(PropagationTask { index, ..task });
+                }
+            }
+            Err(error) if next_version::is_permanent(&error) => {
+                let object = task.document.hyphenated();
+                tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
+            }
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+
+    if let Some(error) = first_error {
+        // Let the background task retry the changed documents.
+        service.related.progress.lock().done.retain(|object, _| !changed.contains(object));
+        return Err(error);
+    }
+    Ok(changed.into_iter().map(|object| object.uuid).collect())
+}
+
+/// Re-marks one document unless it is up to date. The new version is marked as done, because the caller propagates it.
+fn process_propagation_task(
+    service: &Publisher,
+    PropagationTask { document, cause, index }: PropagationTask,
+) -> Result<Option<RepublishedVersion>, ServiceError> {
+    let related = &service.related;
+    let _marking_lock = related.marking.enter([document].into());
+    if related.progress.lock().has_seen(&document, index) {
+        return Ok(None);
+    }
+
+    let size = service.store.logs.log_size(&service.log.id)?.0;
+    let marked = mark_again(service, &document, &cause)?;
+    let mut progress = related.progress.lock();
+    progress.marked_at.insert(document, size);
+    progress.done.extend(marked.iter().map(|marked| (marked.record.object, BTreeSet::new())));
+    Ok(marked)
+}
+
+/// The documents that a stored version may change, and that have not been re-marked since.
+fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let has_seen = |document: &ObjectUuid| service.related.progress.lock().has_seen(document, record.object.index.0);
+    dependents::of(service, ChangedDocument::Stored(record), has_seen)
+}
+
+/// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
+fn mark_again(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    cause: &ObjectUuid,
+) -> Result<Option<RepublishedVersion>, ServiceError> {
+    let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
+    let current = record.object.version;
+
+    // The next version is built from the stored one, so an earlier change must be stored first.
+    let progress = &service.related.progress;
+    if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
+        return Err(ServiceError::not_yet("the previous change is not signed yet"));
+    }
+    progress.lock().issued.remove(uuid);
+
+    let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
+    let Some(NextVersion { mut native, parameters, planned, change, is_kept, .. }) = next else { return Ok(None) };
+    let version = planned.plan.version;
+    let has_hold_window = !parameters.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
+    drop(planned);
+
+    // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
+    let is_partial = change == MarkingChange::Mixed && (has_hold_window || is_kept);
+    if is_partial {
+        native = graph::as_tightening(&native).map_err(ServiceError::integrity)?;
+    }
+    let native = Arc::new(native);
+
+    // The reviewer's decision also holds for the version that is made here.
+    if is_kept {
+        review::settle(&service.review, uuid, version)?;
+    }
+
+    let response = match change {
+        MarkingChange::None | MarkingChange::Wider => {
+            // Sharing more is subject to the configured hold window.
+            let request = ReleaseRequest::revision(Arc::clone(&native).into(), parameters, None);
+            dispatch::release(service, &ReleaseRequest { hold_s: None, ..request })?
+        }
+        MarkingChange::Stricter | MarkingChange::Mixed => release_restriction(service, uuid, &native, &parameters)?,
+    };
+    tracing::info!(object = %uuid.hyphenated(), ?change, "updated the markings of a stored STIX document");
+
+    let stored = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
+    if stored.is_none() && response.hold.is_none() {
+        progress.lock().issued.insert(*uuid, version);
+    }
+    Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
+}
+
+/// Releases a stricter version at once. If that is blocked, for example by a missing approval, the version goes to nobody, because
+/// the restriction cannot wait.
+fn release_restriction(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    native: &Arc<Vec<u8>>,
+    parameters: &PublishParameters,
+) -> Result<PublishResponse, ServiceError> {
+    let release =
+        |parameters| dispatch::release(service, &ReleaseRequest::revision(Arc::clone(native).into(), parameters, None));
+    match release(parameters.clone()) {
+        Err(cause) if cause.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
+            tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
+            release(parameters.to_nobody())
+        }
+        result => result,
+    }
+}

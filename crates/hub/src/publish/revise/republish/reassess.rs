@@ -1,0 +1,86 @@
+//! Lifts restrictions on stored STIX documents that no stored object justifies any more. Only an operator may start this, because
+//! the restricting object may have been withdrawn for being secret.
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::stix::graph::MarkingChange;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::catalog::Query;
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::publish::intake::related::lookup::StixLookup;
+use crate::publish::release::dispatch::{self, ReleaseRequest};
+use crate::publish::release::next_version::{self, NextVersion};
+use crate::publish::response::{AffectedObject, Reassessment};
+
+impl Publisher {
+    /// Re-marks local STIX documents (default: all) from scratch, and republishes the less restricted ones to their recipients.
+    /// Blocks.
+    pub fn reassess(
+        &self,
+        user: u32,
+        documents: Option<Vec<ObjectUuid>>,
+        dry_run: bool,
+    ) -> Result<Reassessment, ServiceError> {
+        let documents = match documents {
+            Some(documents) => documents,
+            None => self.own_stix()?,
+        };
+
+        // Without the locks, the background task would restrict each new version again, based on copies not yet reassessed.
+        let _locks =
+            if dry_run { None } else { Some(self.related.spreading.enter(documents.iter().copied().collect())) };
+
+        let mut result = Reassessment { dry_run, ..Reassessment::default() };
+        for uuid in documents {
+            result.examined += 1;
+            match self.reassess_one(user, &uuid, dry_run) {
+                Ok(object) => result.affected.extend(object),
+                Err(error) if next_version::is_permanent(&error) => {
+                    result.failed.insert(uuid.hyphenated(), error.message);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(result)
+    }
+
+    fn own_stix(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+        let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), origins: vec![self.me], ..Query::default() };
+        let mut documents = Vec::new();
+        for record in self.catalog.scan(&query) {
+            let uuid = record?.object.uuid;
+            if !self.catalog.is_imported(&uuid)? {
+                documents.push(uuid);
+            }
+        }
+        Ok(documents)
+    }
+
+    /// Marks one document from scratch, and publishes it again if that lifts a restriction. `None` if it lifts
+    /// none.
+    fn reassess_one(
+        &self,
+        user: u32,
+        uuid: &ObjectUuid,
+        dry_run: bool,
+    ) -> Result<Option<AffectedObject>, ServiceError> {
+        let _marking_lock = self.related.marking.enter([*uuid].into());
+        let mut next = NextVersion::plan(&mut StixLookup::new(self)?, uuid, None)?.ok_or_else(|| {
+            ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
+        })?;
+
+        if !matches!(next.change, MarkingChange::Wider | MarkingChange::Mixed) {
+            return Ok(None);
+        }
+        if next.is_kept {
+            return Err(ServiceError::usage("a reviewer has kept parts of it at this hub; publish its file again"));
+        }
+
+        let object = next.describe(self)?;
+        if !dry_run {
+            dispatch::release(self, &ReleaseRequest::revision(next.native.into(), next.parameters, Some(user)))?;
+        }
+        Ok(Some(object))
+    }
+}

@@ -1,0 +1,245 @@
+//! Sends hubs that are [behind](crate::publish::behind) the newest version, or else a "superseded" notice.
+//!
+//! Both are ordinary releases, so hubs and auditors of all software releases understand them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_interop::ParsedObject;
+use cresset_policy::{Addressing, Overrides, ReleaseAudit};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, ObjectUuid};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+
+use crate::catalog::Cursor;
+use crate::catalog::superseded::SupersededScope;
+use crate::log::is_kept;
+use crate::order::PublishParameters;
+use crate::publish::commit::execute::execute_notices;
+use crate::publish::plan::suppressed;
+use crate::publish::supersede::notices::{SupersessionPlan, notice_version};
+use crate::publish::supersede::outdated_hubs::HubsBehind;
+use crate::publish::versions::stored::stored_object;
+use crate::publish::{
+    EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked,
+};
+
+/// Memory for versions that are released together. The one that exceeds it ends the batch.
+const BATCH_BYTES: u64 = 4 << 20;
+/// The row with the size of each log when this hub first ran a release that sends missed versions.
+const UPGRADE_ROW: &str = "resend/log-sizes";
+
+/// Records, once, where the publishes of releases up to 0.4.0 end. Their operators did not expect them to go out later.
+pub(crate) fn note_upgrade(service: &Publisher) -> Result<(), StoreError> {
+    let store = &service.store;
+    if store.is_read_only() || store.cursors.cursor(UPGRADE_ROW)?.is_some() {
+        return Ok(());
+    }
+
+    let mut sizes = BTreeMap::new();
+    if service.catalog.head()? != Cursor::START {
+        for log in store.logs.logs()? {
+            sizes.insert(log.id, store.logs.log_size(&log.id)?.0);
+        }
+    }
+    store.cursors.set_cursor(UPGRADE_ROW, &codec::encode(&sizes))
+}
+
+fn predates_upgrade(service: &Publisher, copy: &ObjectRef) -> Result<bool, StoreError> {
+    let row = service.store.cursors.cursor(UPGRADE_ROW)?;
+    let sizes: Option<BTreeMap<LogId, u64>> = row.and_then(|row| minicbor::decode(&row).ok());
+    Ok(sizes.is_none_or(|sizes| sizes.get(&copy.log).is_some_and(|size| copy.index.0 < *size)))
+}
+
+/// Releases the newest version of each object again, if that reaches a holder that was left out. Fails only for passing causes.
+pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for uuid in objects {
+        match plan_version(service, uuid) {
+            Ok(Some(planned)) => {
+                bytes += planned.parsed.object.units.octets();
+                batch.push(planned);
+            }
+            Ok(None) => {}
+            Err(error) => skip_if_permanent(uuid, error)?,
+        }
+
+        if bytes >= BATCH_BYTES {
+            release(service, std::mem::take(&mut batch))?;
+            bytes = 0;
+        }
+    }
+    release(service, batch)
+}
+
+fn release(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), PublishError> {
+    suppressed::screen(service, &mut plans, None)?;
+    refused(execute(service, plans, &PublishParameters::default())).map(drop)
+}
+
+/// Plans the newest version of an object again, for the hubs that missed it because they were blocked or suspended.
+/// `None` if no reachable hub is owed the version, or if releasing it needs a person.
+fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<PlannedPublish>, PublishError> {
+    let Some(behind) = HubsBehind::find(service, uuid)? else { return Ok(None) };
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.for_release(&snapshot)?;
+    let left_out = behind.left_out(&engine);
+    if !left_out.iter().any(|hub| snapshot.may_receive(hub)) {
+        return Ok(None);
+    }
+
+    let Some(table) = behind.tables.iter().rfind(|table| !table.is_history()) else { return Ok(None) };
+    let copy = behind.newest.object;
+    // Only the policy of that time can say what the hub would have got.
+    if table.bundles != engine.bundles() || predates_upgrade(service, &copy)? {
+        return Ok(None);
+    }
+
+    let Some(view) = service.catalog.open_if_readable(&copy)? else { return Ok(None) };
+    let Some(mut object) = stored_object(service, &view, table) else { return Ok(None) };
+    // If the default label of its source has changed, the object no longer matches its root, and is refused.
+    engine.label(&mut object);
+
+    let mut parameters = merge_release_parameters(service, &behind, table)?;
+    parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
+
+    let parsed = ParsedObject { object, warnings: Vec::new() };
+    let Some(mut planned) = plan_as_marked(service, parsed, &parameters)?.pop() else { return Ok(None) };
+    if !behind.may_resend(&engine, &planned.plan.audit) {
+        // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
+        let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
+        let to = hubs.filter(|hub| !behind.meant_for(&engine, hub).is_empty()).collect();
+        parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
+
+        let Some(narrower) = plan_as_marked(service, planned.parsed, &parameters)?.pop() else { return Ok(None) };
+        planned = narrower;
+    }
+    planned.seed = view.seed().cloned();
+
+    // Nobody watches this release, so it must give no hub more than was meant for it.
+    let audit = &planned.plan.audit;
+    let is_useful = planned.plan.views.iter().flat_map(|view| &view.hubs).any(|hub| left_out.contains(hub));
+    if !behind.may_resend(&engine, audit) || !is_useful || audit.needs_second_person() {
+        return Ok(None);
+    }
+    Ok(Some(planned))
+}
+
+/// The parameters of the release `table`, addressed to everyone that any release of the version was addressed to.
+fn merge_release_parameters(
+    service: &Publisher,
+    behind: &HubsBehind,
+    table: &ReleaseAudit,
+) -> Result<PublishParameters, StoreError> {
+    let copy = behind.newest.object;
+    let record = service.store.logs.audit_part(&copy.log, copy.index)?;
+    let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
+
+    let mut parameters = PublishParameters { urgent: false, ..PublishParameters::of(table, overrides) };
+    for other in &behind.tables {
+        parameters.addressing.to.extend(&other.named);
+        parameters.addressing.groups.extend(&other.situation.addressed_groups);
+        parameters.addressing.only &= other.situation.only;
+    }
+    Ok(parameters)
+}
+
+/// Tells the reachable hubs that are still behind that their version is superseded.
+pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+    // A concurrent publish could otherwise give a hub a notice and a view under one version.
+    let _locked = service.under_way.enter(objects.clone());
+
+    let mut notices = Vec::new();
+    let mut holders = Vec::new();
+    for uuid in objects {
+        let Some(behind) = HubsBehind::find(service, uuid)? else { continue };
+        let plan = plan_notices(service, &behind)?;
+        notices.extend(plan.notices);
+        holders.extend(plan.holders.into_iter().map(|holders| (*uuid, holders)));
+    }
+    let refused = refused(execute_notices(service, notices))?;
+
+    // Hubs that got no notice learn it from this hub's log instead.
+    let snapshot = service.membership.snapshot();
+    for (uuid, mut holders) in holders {
+        holders.hubs.retain(|hub| snapshot.may_receive(hub));
+        if !holders.hubs.is_empty() && (!holders.notified || refused.contains(&uuid)) {
+            supersede_in_log(service, uuid, &holders)?;
+        }
+    }
+    Ok(())
+}
+
+/// Plans a "superseded" notice for each group of hubs that still serves an earlier version, or records that it gets
+/// none.
+fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
+    let newest = behind.newest.object;
+    let format = service.format(Some(&behind.newest.format));
+
+    let left_out = behind.left_out(&service.policy.current());
+    if left_out.iter().any(|hub| service.membership.snapshot().may_receive(hub)) {
+        tracing::warn!(object = %newest.uuid.hyphenated(), "a missed version is not sent unattended; publish it again");
+    }
+
+    let mut plan = SupersessionPlan::default();
+    for holders in behind.holders.iter().filter(|holders| holders.is_served) {
+        // A notice must not take the number of a version that these hubs may have, or that an operator may still send them.
+        let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(&left_out);
+        if needs_number && notice_version(holders.version, newest.version) == newest.version {
+            plan.leave_untold(holders);
+            continue;
+        }
+
+        if let Err(error) =
+            plan.notify(service, format, (newest.uuid, newest.version), holders, &PublishParameters::default())
+        {
+            skip_if_permanent(&newest.uuid, error)?;
+            plan.leave_untold(holders);
+        }
+    }
+    Ok(plan)
+}
+
+/// Orders the leaves that supersede a version at hubs to which not even a notice may be released. Policy does not apply to them.
+fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
+    let empty =
+        SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new() };
+    let mut scope = SupersededScope::decided(&service.store, &uuid)?.unwrap_or(empty);
+
+    scope.here = scope.here.max(holders.version);
+    for hub in &holders.hubs {
+        let last = scope.hubs.entry(*hub).or_insert(holders.version);
+        *last = holders.version.max(*last);
+    }
+
+    service.store.cursors.change_cursors([scope.decided_row()])?;
+    service.superseding.notify_one();
+    Ok(())
+}
+
+/// The objects that were refused for good. Fails if any is worth another attempt.
+fn refused(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, PublishError> {
+    let mut refused = BTreeSet::new();
+    for outcome in outcomes {
+        match outcome {
+            ExecutionOutcome::Published(published) if !is_kept(&published.answer) => {
+                return Err(PublishError::WriterStuck);
+            }
+            ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
+            ExecutionOutcome::Refused(planned, error) => {
+                skip_if_permanent(&planned.plan.object, error)?;
+                refused.insert(planned.plan.object);
+            }
+        }
+    }
+    Ok(refused)
+}
+
+fn skip_if_permanent(uuid: &ObjectUuid, error: PublishError) -> Result<(), PublishError> {
+    if error.is_passing() {
+        return Err(error);
+    }
+    tracing::warn!(object = %uuid.hyphenated(), %error, "cannot send a hub an update that it missed");
+    Ok(())
+}

@@ -1,0 +1,289 @@
+//! Generates the next version of a local object with some units changed or removed. It works on any format through its schema, and
+//! keeps the current version's recipients.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+
+use cresset_crypto::random_bytes;
+use cresset_interop::Format;
+use cresset_interop::fields::text;
+use cresset_policy::Overrides;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::suite::Suite;
+use jiff::Timestamp;
+
+use crate::catalog::ownership::own_versions;
+use crate::catalog::{VERSION_STEP, lineage};
+use crate::error::ServiceError;
+use crate::inputs::{DerivationInput, DerivationInputs};
+use crate::order::PublishParameters;
+use crate::publish::erasure::eraser::UnitEdit;
+use crate::publish::intake::normalise::{self, IntakeOptions};
+use crate::publish::intake::{numbering, related};
+use crate::publish::release::dispatch::{self, ReleaseRequest};
+use crate::publish::response::PublishedObject;
+use crate::publish::versions::history::{ReleaseRecord, current};
+use crate::publish::{PublishError, Publisher};
+
+pub(crate) struct RevisedDocument {
+    pub(crate) document: Vec<u8>,
+    parameters: PublishParameters,
+}
+
+#[derive(Default)]
+struct AppliedEdits {
+    changed: BTreeSet<usize>,
+    removed: BTreeSet<usize>,
+    /// Elements that are removed with all their contents.
+    elements: BTreeSet<[u8; 16]>,
+    has_lost_tag: bool,
+}
+
+#[derive(Clone, Copy)]
+struct VersionAdvance {
+    now: UnixSeconds,
+    /// The hub assigned the version number, so unedited elements can keep their modification times.
+    is_numbered_here: bool,
+}
+
+/// The markings that the units of an edited object must keep.
+struct MinimumMarkings {
+    hasher: RandomState,
+    markings: HashMap<u64, Marking>,
+}
+
+/// Applies `edit` to each unit of the current version. Fails if the result would be marked more weakly where nothing changed.
+pub(crate) fn prepare(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
+) -> Result<RevisedDocument, ServiceError> {
+    let (mut object, parameters) = current(service, uuid)?;
+    let format = service.format(Some(&object.media_type));
+    let version = object.version;
+
+    let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
+    let next = VersionAdvance { now: service.log.now(), is_numbered_here };
+    let edited = apply(format.schema(), &mut object, edit, Some(next))?;
+
+    // The rebuilt document takes its version from the object, so advance that first.
+    object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
+    let (document, floors) = rebuild(format, object, &edited)?;
+
+    // Try STIX without inherited markings first. If that fails (say, their report was removed), keep them explicit.
+    if let Some(inheriting) = related::without_inherited(service, uuid, &document)?
+        && let Ok(revised) = checked(service, uuid, version, inheriting, parameters.clone(), &floors)
+    {
+        return Ok(revised);
+    }
+    checked(service, uuid, version, document, parameters, &floors)
+}
+
+/// Runs the revision of an object's `version` through intake, and plans it. Fails if it is not newer, is marked
+/// more weakly than `floors`, or needs a second person.
+fn checked(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+    document: Vec<u8>,
+    parameters: PublishParameters,
+    floors: &MinimumMarkings,
+) -> Result<RevisedDocument, ServiceError> {
+    let format = service.format(parameters.media_type.as_deref());
+
+    // Not every format keeps the operator's label in its units.
+    let overrides = own_overrides(service, uuid)?;
+    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
+    let (document, mut amendments) = normalise::take_in(service, format, document, options, overrides.user)?;
+    for amendment in amendments.values_mut() {
+        amendment.warning = None;
+    }
+
+    let mut parameters = PublishParameters { amendments, ..parameters };
+    for planned in crate::publish::plan(service, &document, &parameters)? {
+        let next = &planned.parsed.object;
+        if next.uuid == *uuid && next.version <= version {
+            return Err(ServiceError::usage("this hub cannot number a new version of this format"));
+        }
+        floors.check(next)?;
+        crate::publish::check_second_person(service, &planned)?;
+
+        if next.uuid != *uuid
+            && let Some(sources) = lineage::sources(&service.store, uuid, version)?
+        {
+            // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
+            let inputs =
+                sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
+            parameters.derived_from = Some(Box::new(inputs.collect::<DerivationInputs>()));
+        }
+    }
+    Ok(RevisedDocument { document, parameters })
+}
+
+/// [`prepare`] for an object that is not published yet: its document, in the same version.
+pub(crate) fn draft(
+    service: &Publisher,
+    mut object: CtiObject,
+    edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
+) -> Result<Vec<u8>, ServiceError> {
+    let format = service.format(Some(&object.media_type));
+    let edited = apply(format.schema(), &mut object, edit, None)?;
+    let (document, floors) = rebuild(format, object, &edited)?;
+    floors.check(&crate::publish::read_one(service, format, &document)?)?;
+    Ok(document)
+}
+
+/// Writes an edited object as a document, without its removed parts. Also returns the markings that its units must
+/// keep.
+fn rebuild(
+    format: &dyn Format,
+    object: CtiObject,
+    edited: &AppliedEdits,
+) -> Result<(Vec<u8>, MinimumMarkings), ServiceError> {
+    let mut floors = MinimumMarkings { hasher: RandomState::new(), markings: HashMap::new() };
+    for (number, unit) in object.units.iter().enumerate() {
+        // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
+        let keeps_marking = edited.has_lost_tag || !edited.changed.contains(&number);
+        if keeps_marking && let Some(field) = format.schema().value(&unit).or(unit.attributes.first()) {
+            floors.markings.insert(floors.key(&unit, field), unit.marking.clone());
+        }
+    }
+
+    // Formats rebuild documents from views. This one is never sent, so any seed will do.
+    let seed = AttributeSeed::new(random_bytes().map_err(PublishError::from)?);
+    let view = VerifiedView::of_own(object, Suite::Hybrid2026, seed).map_err(PublishError::from)?;
+    let view = view.only(|number, _, field| {
+        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
+        !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
+    });
+    Ok((format.rebuild(&view).map_err(ServiceError::usage)?, floors))
+}
+
+impl MinimumMarkings {
+    /// The key includes the value, because positional paths shift when an element is removed.
+    fn key(&self, unit: &Unit, field: &Attribute) -> u64 {
+        self.hasher.hash_one((&field.path, (unit.kind != UnitKind::Container).then_some(&field.value)))
+    }
+
+    fn check(&self, next: &CtiObject) -> Result<(), ServiceError> {
+        let is_weaker = |unit: &Unit| {
+            let mut before = unit.attributes.iter().filter_map(|field| self.markings.get(&self.key(unit, field)));
+            before.any(|before| !unit.marking.at_least_as_strict_as(before))
+        };
+        if next.units.iter().any(|unit| is_weaker(&unit)) {
+            return Err(ServiceError::usage("the edit would release other parts more widely than before"));
+        }
+        Ok(())
+    }
+}
+
+impl RevisedDocument {
+    /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
+    pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
+        let request = ReleaseRequest::revision(self.document.into(), self.parameters, user);
+        let published = dispatch::release(service, &request)?.objects.into_iter().next();
+        let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
+        match published.refused.take() {
+            Some(reason) => Err(ServiceError::usage(reason)),
+            None => Ok(published),
+        }
+    }
+}
+
+fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
+    let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
+    Ok(ReleaseRecord::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
+}
+
+/// Edits units in place. Removals are only recorded, because formats rebuild valid documents from redacted views, not from
+/// arbitrary units. With `next`, modification times advance.
+fn apply(
+    schema: &dyn Schema,
+    object: &mut CtiObject,
+    edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
+    next: Option<VersionAdvance>,
+) -> Result<AppliedEdits, ServiceError> {
+    let mut edited = AppliedEdits::default();
+    let mut number = 0;
+    let version = object.version;
+    let mut has_advanced_time = false;
+    let mut is_container_removed = false;
+
+    object.units.change(|unit| {
+        let unit_edit = edit(schema, unit);
+        match &unit_edit {
+            UnitEdit::Keep => {}
+            UnitEdit::Remove => {
+                edited.removed.insert(number);
+                let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
+                if is_element && let Some(uuid) = unit.uuid {
+                    edited.elements.insert(uuid.0);
+                }
+                edited.has_lost_tag |= unit.kind == UnitKind::Tag;
+                is_container_removed |= unit.kind == UnitKind::Container;
+            }
+            UnitEdit::Replace(fields) => {
+                edited.changed.insert(number);
+                edited.has_lost_tag |= unit.kind == UnitKind::Tag;
+                unit.attributes.clone_from(fields);
+            }
+        }
+
+        if let Some(next) = next {
+            let must_advance = match unit_edit {
+                UnitEdit::Replace(_) => true,
+                // If the top-level unit has no modification time, advance that of the first unit which has one.
+                UnitEdit::Keep => !has_advanced_time && (unit.kind == UnitKind::Container || !next.is_numbered_here),
+                UnitEdit::Remove => false,
+            };
+            if must_advance {
+                has_advanced_time |= advance_times(schema, unit, version, next.now);
+            }
+        }
+        number += 1;
+    });
+
+    if is_container_removed { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
+}
+
+/// Moves the modification times of a unit past the version; returns whether it has any.
+fn advance_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, now: UnixSeconds) -> bool {
+    let times: Vec<_> =
+        unit.attributes.iter().map(|field| next_modification_time(schema, unit, field, version, now)).collect();
+    let has_any = times.iter().any(Option::is_some);
+    for (field, time) in unit.attributes.iter_mut().zip(times) {
+        if let Some(time) = time {
+            field.value = time;
+        }
+    }
+    has_any
+}
+
+/// The next value of a modification time as JSON, in the notation that the field has. `None` for any other field.
+fn next_modification_time(
+    schema: &dyn Schema,
+    unit: &Unit,
+    field: &Attribute,
+    version: ObjectVersion,
+    now: UnixSeconds,
+) -> Option<String> {
+    let time = text(field)?;
+    if !schema.roles(unit, field).has(FieldRoles::MODIFIED) {
+        return None;
+    }
+
+    // The smallest step, so that the next change at the source is still newer.
+    if let Ok(seconds) = time.parse::<u64>() {
+        let later = seconds.max(version.0).saturating_add(VERSION_STEP);
+        return Some(if field.value.starts_with('"') { format!("\"{later}\"") } else { later.to_string() });
+    }
+
+    let seconds = u64::try_from(time.parse::<Timestamp>().ok()?.as_second()).ok()? + VERSION_STEP;
+    let later = Timestamp::from_second(seconds.max(now.0).try_into().ok()?).ok()?;
+    Some(format!("\"{later:.3}\""))
+}

@@ -1,0 +1,307 @@
+//! Supersession of earlier versions by a new one.
+//!
+//! This hub stores a new version even if it has no recipient, and so stops serving the earlier one. A hub that holds an earlier
+//! version but may not receive the new one gets a "superseded" notice: an empty version with the marking of the one that it holds.
+//! A notice is an ordinary object with its own decision, so all software releases understand it and auditors can replay it.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::matching::MATCHABLE_PURPOSE;
+use cresset_interop::{Format, ParsedObject};
+use cresset_policy::{Addressing, MarkingClass};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::own_log::PublishKey;
+
+use crate::catalog::has_purpose;
+use crate::catalog::ownership::{has_unknown_recipients, own_versions, release_table};
+use crate::order::PublishParameters;
+use crate::publish::plan::repeat;
+use crate::publish::versions::holders::{VersionHolders, newest_held};
+use crate::publish::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
+
+#[derive(Default)]
+pub(in crate::publish) struct SupersessionPlan {
+    /// Whether to store the version locally although nothing is released.
+    pub(in crate::publish) keep: bool,
+    /// Hubs that are left with an earlier version.
+    pub(in crate::publish) holders: Vec<EarlierVersionHolders>,
+    /// Notices that have not been sent before.
+    pub(in crate::publish) notices: Vec<SupersessionNotice>,
+    /// There may be holders that this hub cannot name.
+    pub(in crate::publish) has_unknown_holders: bool,
+}
+
+/// Tells the holders of one version that it is superseded.
+pub(in crate::publish) struct SupersessionNotice {
+    /// The version that they hold.
+    pub(in crate::publish) held: ObjectVersion,
+    pub(in crate::publish) planned: PlannedPublish,
+}
+
+/// Records in a plan which hubs would be left with an earlier version, without executing it.
+pub(crate) fn preview(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
+    let supersession = match examine(service, planned, parameters) {
+        Ok(supersession) => supersession,
+        Err(error) if error.is_passing() => return Err(error),
+        // Permanent errors are reported when the plan is executed.
+        Err(_) => SupersessionPlan::default(),
+    };
+    planned.is_kept_here = planned.plan.releases_nothing() && supersession.has_effect();
+    planned.has_unknown_holders = supersession.has_unknown_holders;
+    planned.earlier = supersession.holders;
+    planned.remaining_holders = repeat::remaining_holders(service, planned)?;
+    Ok(())
+}
+
+/// Decides what a plan does to earlier versions: whether this hub must store it although it goes to nobody, and
+/// which hubs need a "superseded" notice. Fails if it would change the marking of a stored version.
+pub(in crate::publish) fn examine(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    parameters: &PublishParameters,
+) -> Result<SupersessionPlan, PublishError> {
+    // A release of history only repeats a version for new members.
+    if planned.history.is_some() {
+        return Ok(SupersessionPlan::default());
+    }
+    if let Some(foreign) = &planned.foreign {
+        // A "superseded" notice is a new version, which only the origin can create.
+        let keep = planned.plan.releases_nothing() && !foreign.is_stored;
+        return Ok(SupersessionPlan { keep, ..SupersessionPlan::default() });
+    }
+
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
+    let records = own_versions(&service.catalog, &uuid)?;
+    let newest = records.last().map(|record| record.object.version);
+    let is_stored = newest == Some(version);
+    let is_later = newest.is_some_and(|newest| newest < version);
+
+    // A later version is stored even without recipients, so that this hub stops serving the earlier one.
+    let needs_copy = match records.last() {
+        Some(copy) if is_stored => copy.is_content_lost(),
+        _ => is_later || planned.keep_at_home,
+    };
+    let mut supersession = SupersessionPlan {
+        keep: planned.plan.releases_nothing() && needs_copy,
+        has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
+        ..SupersessionPlan::default()
+    };
+
+    if is_stored {
+        refuse_stricter_label(service, planned, &records)?;
+        // Otherwise the publish would succeed as a repeat, without making the object matchable.
+        if parameters.matchable && !records.last().is_some_and(|record| has_purpose(record, MATCHABLE_PURPOSE)) {
+            return Err(PublishError::OtherContent { uuid: uuid.hyphenated(), version });
+        }
+    }
+
+    if is_stored || is_later {
+        add_notices(service, planned, &records, parameters, &mut supersession)?;
+    }
+    Ok(supersession)
+}
+
+/// Adds a "superseded" notice for each group of hubs that serves an earlier version, and gets nothing of the planned one.
+///
+/// `records` are the object's local copies, oldest first.
+fn add_notices(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    records: &[ObjectRecord],
+    parameters: &PublishParameters,
+    supersession: &mut SupersessionPlan,
+) -> Result<(), PublishError> {
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
+
+    let mut recipients = BTreeSet::new();
+    let mut candidates = BTreeSet::new();
+    for hub in &planned.plan.hubs {
+        if hub.view.is_some() {
+            recipients.insert(hub.hub);
+        } else {
+            candidates.insert(hub.hub);
+        }
+    }
+
+    // If this version was published before, its new recipients may have got a notice then.
+    if records.last().is_some_and(|record| record.object.version == version) {
+        candidates.extend(&recipients);
+    }
+
+    for mut holders in newest_held(service, records, candidates)? {
+        let held = holders.version;
+        if held == version || !holders.is_served {
+            continue;
+        }
+
+        // A hub that got a notice under this version number cannot get content under it too.
+        let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(&recipients);
+        if has_taken_version && was_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
+            return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
+        }
+
+        holders.hubs.retain(|hub| !recipients.contains(hub));
+        if !holders.hubs.is_empty() {
+            let format = service.format(Some(&planned.parsed.object.media_type));
+            supersession.notify(service, format, (uuid, version), &holders, parameters)?;
+        }
+    }
+    Ok(())
+}
+
+/// Numbers a notice just below the new version if there is room, so that its recipients can still receive that version later.
+pub(in crate::publish) fn notice_version(held: ObjectVersion, new: ObjectVersion) -> ObjectVersion {
+    let before = ObjectVersion(new.0.saturating_sub(1));
+    if before > held { before } else { new }
+}
+
+impl SupersessionPlan {
+    /// Whether executing the plan has an effect even if the version goes to no hub.
+    fn has_effect(&self) -> bool {
+        self.keep || !self.notices.is_empty()
+    }
+
+    /// Adds the notice that tells `holders` of a later version.
+    pub(in crate::publish) fn notify(
+        &mut self,
+        service: &Publisher,
+        format: &dyn Format,
+        (uuid, later): (ObjectUuid, ObjectVersion),
+        holders: &VersionHolders,
+        parameters: &PublishParameters,
+    ) -> Result<(), PublishError> {
+        let VersionHolders { version: held, class, hubs, .. } = holders;
+        let planned =
+            plan_notice(service, format, (uuid, notice_version(*held, later)), class, hubs, parameters.urgent)?;
+        self.add(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
+    }
+
+    /// Records that `holders` get no notice.
+    pub(in crate::publish) fn leave_untold(&mut self, holders: &VersionHolders) {
+        let hubs = holders.hubs.iter().copied().collect();
+        self.holders.push(EarlierVersionHolders {
+            version: holders.version,
+            tlp: holders.class.tlp,
+            hubs,
+            notified: false,
+        });
+    }
+
+    /// Records which of `hubs` a notice reaches, and queues it unless it was sent before or may not be sent.
+    fn add(
+        &mut self,
+        service: &Publisher,
+        notice: SupersessionNotice,
+        tlp: Tlp,
+        hubs: BTreeSet<HubId>,
+    ) -> Result<(), PublishError> {
+        let plan = &notice.planned.plan;
+        let mut is_sent = !plan.views.is_empty();
+        for view in &plan.views {
+            is_sent &= was_sent(service, &plan.object, notice.held, &view.hubs)?;
+        }
+
+        // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
+        let may_send = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
+        let is_reached = |hub: &HubId| (is_sent || may_send) && plan.views.iter().any(|view| view.hubs.contains(hub));
+        let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
+
+        if !reached.is_empty() {
+            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs: reached, notified: true });
+        }
+        if !missed.is_empty() {
+            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs: missed, notified: false });
+        }
+
+        if may_send && !is_sent && !plan.views.is_empty() {
+            self.notices.push(notice);
+        }
+        Ok(())
+    }
+}
+
+/// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".
+fn refuse_stricter_label(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    records: &[ObjectRecord],
+) -> Result<(), PublishError> {
+    let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
+    let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
+
+    let table = release_table(&service.catalog, record)?;
+    let stored = table.and_then(|table| Some(table.classes.get(table.container_class()? as usize)?.tlp));
+    if stored.is_some_and(|stored| stored < stated) {
+        return Err(PublishError::OtherContent {
+            uuid: record.object.uuid.hyphenated(),
+            version: record.object.version,
+        });
+    }
+    Ok(())
+}
+
+fn plan_notice(
+    service: &Publisher,
+    format: &dyn Format,
+    (uuid, version): (ObjectUuid, ObjectVersion),
+    class: &MarkingClass,
+    hubs: &BTreeSet<HubId>,
+    urgent: bool,
+) -> Result<PlannedPublish, PublishError> {
+    let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
+    let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
+
+    // A notice has no secret content. A fixed seed gives a repeated notice the same root, so recipients see no conflict.
+    let seed = AttributeSeed::new(object.native_digest);
+
+    let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
+    let parameters = PublishParameters { addressing, urgent, ..PublishParameters::default() };
+    let planned = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?.pop();
+    Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
+}
+
+/// The marking of a "superseded" notice, which makes it visible to exactly those who could read the earlier version.
+fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
+    let class = class.clone();
+    Marking::stated(HandlingRules {
+        pap: class.pap,
+        releasable_to: class.releasable_to,
+        not_releasable_to: class.not_releasable_to,
+        releasable_to_hubs: class.releasable_to_hubs,
+        not_releasable_to_hubs: class.not_releasable_to_hubs,
+        groups: class.groups,
+        purposes: class.purposes,
+        lawful_bases: class.lawful_bases,
+        licences: class.licences,
+        exercise: class.exercise,
+        destroy_by: class.destroy_by,
+        strip_attribution: class.strip_attribution,
+        tlp_is_default: class.tlp_is_default,
+        ..HandlingRules::new(class.tlp)
+    })
+}
+
+/// Whether exactly these holders of a version were sent a notice together.
+pub(in crate::publish) fn was_sent(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    held: ObjectVersion,
+    hubs: &[HubId],
+) -> Result<bool, PublishError> {
+    Ok(service.store.publish_state(&notice_key(uuid, held, hubs))?.is_some())
+}
+
+/// The idempotency key of a "superseded" notice. Holders of a version are notified once, however many later versions they miss.
+pub(in crate::publish) fn notice_key(uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> PublishKey {
+    PublishKey(domain::NATIVE.digest(&[b"superseded", &codec::encode(&(uuid, held, hubs))]))
+}

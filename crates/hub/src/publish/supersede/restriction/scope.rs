@@ -1,0 +1,277 @@
+//! Decides where a new version must supersede the earlier ones by a record of its own.
+//!
+//! A stricter marking always needs one. Dropped content needs one only where the successor cannot be fetched again, so the ordinary
+//! edition of a feed costs nothing, and replaces the last one without a gap.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_interop::FormatCategory;
+use cresset_policy::plan::DeliveryMode;
+use cresset_policy::{MarkingClass, ReleaseAudit};
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use super::comparison::{Content, Depth, Transition, possible_transitions};
+use super::leaves::unlogged_views;
+use crate::catalog::Catalog;
+use crate::catalog::ownership::{own_versions, release_tables};
+use crate::catalog::superseded::{SupersededScope, SupersededViews};
+use crate::catalog::views::in_planned_order;
+use crate::order::PublishParameters;
+use crate::publish::derived::lacking;
+use crate::publish::supersede::notices;
+use crate::publish::versions::narrowing::classes_by_hub;
+use crate::publish::{PlannedPublish, PublishError, Publisher};
+
+/// Records in a plan what it would do to earlier versions, without executing it.
+pub(crate) fn preview(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
+    notices::preview(service, planned, parameters)?;
+    Ok(examine(service, planned)?)
+}
+
+/// Sets [`PlannedPublish::superseded`]. The plan must already say who gets a notice.
+pub(crate) fn examine(service: &Publisher, planned: &mut PlannedPublish) -> Result<(), StoreError> {
+    planned.superseded = superseded_by(service, planned)?.map(Box::new);
+    Ok(())
+}
+
+/// Finds the views of earlier versions that must end because the planned version restricts them. `None` if it takes
+/// nothing away.
+fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option<SupersededViews>, StoreError> {
+    let catalog = &service.catalog;
+    let object = &planned.parsed.object;
+    let is_internal = catalog.formats.category(&object.media_type) == FormatCategory::Internal;
+    // History repeats a version, and a transfer brings the withdrawals of imported ones.
+    if is_internal || planned.history.is_some() || planned.foreign.is_some() {
+        return Ok(None);
+    }
+
+    let copies = own_versions(catalog, &object.uuid)?;
+    let Some(previous) = copies.last() else { return Ok(None) };
+    let version = previous.object.version;
+    let has_expired = previous.retain_until.is_some_and(|time| time <= service.log.now());
+    if version >= object.version || has_expired {
+        return Ok(None);
+    }
+
+    // Compare it with each release of the previous version.
+    let successor = Successor::of(service, planned);
+    let mut effect = Effect::default();
+    for copy in copies.iter().filter(|copy| copy.object.version == version) {
+        successor.compare(copy, &mut effect)?;
+    }
+    if !effect.is_restriction() {
+        return Ok(None);
+    }
+
+    // A hub that missed the previous version may hold the same content in an older one.
+    let others = planned.plan.hubs.iter().map(|hub| hub.hub).filter(|hub| !effect.holders.contains(hub));
+    let mut hubs = effect.hubs;
+    let mut direct = effect.direct;
+    if effect.is_stricter || !hubs.is_empty() {
+        hubs.extend(others);
+    } else if !direct.is_empty() {
+        direct.extend(others);
+    }
+
+    let scope = SupersededScope {
+        uuid: object.uuid,
+        here: version,
+        hubs: hubs.into_iter().map(|hub| (hub, version)).collect(),
+        unshared: (!successor.is_announced).then_some(version),
+        direct: direct.into_iter().map(|hub| (hub, version)).collect(),
+    };
+    let views = unlogged_views(service, &scope)?;
+    if views.is_empty() && previous.standing == ObjectStatus::Withdrawn {
+        return Ok(None);
+    }
+    Ok(Some(SupersededViews { scope, views }))
+}
+
+/// What a version takes away from the previous one.
+#[derive(Default)]
+struct Effect {
+    /// Some content is marked more strictly.
+    is_stricter: bool,
+    /// Some content is dropped, and a restore of this hub would bring it back.
+    is_dropped_here: bool,
+    /// The recipients of the previous version.
+    holders: BTreeSet<HubId>,
+    /// Those that must be told. The others must not learn that content which they never had has changed.
+    hubs: BTreeSet<HubId>,
+    /// Those that may be told only by a private leaf.
+    direct: BTreeSet<HubId>,
+}
+
+impl Effect {
+    fn is_restriction(&self) -> bool {
+        self.is_stricter || self.is_dropped_here || !self.hubs.is_empty() || !self.direct.is_empty()
+    }
+}
+
+/// One release of the previous version.
+struct EarlierRelease {
+    classes: Vec<MarkingClass>,
+    /// The class of each unit, in plan order.
+    unit_classes: Vec<u32>,
+    given: BTreeMap<HubId, BTreeSet<u32>>,
+}
+
+impl EarlierRelease {
+    fn of(table: ReleaseAudit) -> Self {
+        Self { unit_classes: table.unit_classes().collect(), given: classes_by_hub(&table), classes: table.classes }
+    }
+
+    /// Stands in for a lost decision table: each of `hubs` may have all of the copy. `None` if the copy is unreadable too.
+    fn assumed(catalog: &Catalog, copy: &ObjectRecord, hubs: &[HubId]) -> Result<Option<Self>, StoreError> {
+        let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
+        let classes = BTreeSet::from_iter(view.units().markings().map(MarkingClass::from));
+        let numbers = BTreeMap::from_iter(classes.iter().zip(0u32..));
+
+        let units = in_planned_order(view.units());
+        let unit_classes = units.iter().filter_map(|unit| numbers.get(&MarkingClass::from(&unit.marking)).copied());
+        Ok(Some(Self {
+            unit_classes: unit_classes.collect(),
+            given: hubs.iter().map(|hub| (*hub, numbers.values().copied().collect())).collect(),
+            classes: classes.iter().cloned().collect(),
+        }))
+    }
+}
+
+/// The planned version.
+struct Successor<'a> {
+    catalog: &'a Catalog,
+    planned: &'a PlannedPublish,
+    now: UnixSeconds,
+    /// Whether peers keep an envelope of it, which a restored origin gets back.
+    is_announced: bool,
+    /// The hubs that could not fetch it, or its notice, after a restore, with the classes that they get.
+    unrecoverable: BTreeMap<HubId, BTreeSet<u32>>,
+    /// Those of them that are so because of a TLP:RED part, which readers of the rest must not infer from a public leaf.
+    concealed: BTreeSet<HubId>,
+}
+
+impl<'a> Successor<'a> {
+    /// Works out which hubs could not get the planned version back after a restore, and which of them must be told
+    /// privately.
+    fn of(service: &'a Publisher, planned: &'a PlannedPublish) -> Self {
+        let plan = &planned.plan;
+        let snapshot = service.membership.snapshot();
+
+        // Peers keep the envelope of an announced view, so its recipients can fetch it again.
+        let mut unrecoverable = classes_by_hub(&plan.audit);
+        let mut is_announced = false;
+        for view in plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience) {
+            is_announced = true;
+            unrecoverable.retain(|hub, _| !view.hubs.contains(hub));
+        }
+
+        // Readers of an announced view must not learn that others got a TLP:RED part directly.
+        let recipients = plan.views.iter().filter(|view| is_announced && view.carriage == DeliveryMode::Direct);
+        let mut concealed = BTreeSet::from_iter(recipients.flat_map(|view| view.hubs.iter().copied()));
+
+        // Hubs that are left with an earlier version get at most a notice.
+        let has_red = plan.audit.classes.iter().any(|class| class.tlp == Tlp::Red);
+        for holders in &planned.earlier {
+            for hub in &holders.hubs {
+                let is_blocked = !snapshot.may_receive(hub);
+                if is_blocked && has_red {
+                    // It may get all of it later, so the block alone takes nothing away.
+                    unrecoverable.insert(*hub, (0..).take(plan.audit.classes.len()).collect());
+                    concealed.insert(*hub);
+                } else if !is_blocked && (!holders.notified || holders.tlp == Tlp::Red) {
+                    unrecoverable.insert(*hub, BTreeSet::new());
+                }
+            }
+        }
+
+        Self { catalog: &service.catalog, planned, now: service.log.now(), is_announced, unrecoverable, concealed }
+    }
+
+    /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
+    fn compare(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
+        let mut releases = Vec::from_iter(release_tables(self.catalog, copy)?.into_iter().map(EarlierRelease::of));
+        if releases.is_empty() {
+            // A restore has lost the decision tables, so assume that any hub may have all of the copy.
+            let hubs = Vec::from_iter(self.planned.plan.hubs.iter().map(|hub| hub.hub));
+            match EarlierRelease::assumed(self.catalog, copy, &hubs)? {
+                Some(release) => releases.push(release),
+                None => effect.hubs.extend(hubs),
+            }
+        }
+
+        for release in &releases {
+            effect.holders.extend(release.given.keys());
+
+            // The markings alone usually rule a restriction out, which saves opening the copy.
+            let possible = || possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len());
+            let mut worst_case = Effect::default();
+            let may_restrict = possible().any(|transition| {
+                self.apply(release, &transition, &mut worst_case);
+                worst_case.is_restriction()
+            });
+            if !may_restrict {
+                continue;
+            }
+
+            // If the copy cannot be compared, assume the worst.
+            match self.transitions(copy, release)? {
+                Some(actual) => actual.iter().for_each(|transition| self.apply(release, transition, effect)),
+                None => possible().for_each(|transition| self.apply(release, &transition, effect)),
+            }
+        }
+        Ok(())
+    }
+
+    /// What became of the content of a release. `None` if a restore or an erasure has left only a part of it, or nothing.
+    fn transitions(
+        &self,
+        copy: &ObjectRecord,
+        release: &EarlierRelease,
+    ) -> Result<Option<BTreeSet<Transition>>, StoreError> {
+        let Some(view) = self.catalog.open_if_readable(&copy.object)? else { return Ok(None) };
+        if view.units().len() != release.unit_classes.len() {
+            return Ok(None);
+        }
+
+        let formats = &self.catalog.formats;
+        let depth = if self.is_announced && self.unrecoverable.is_empty() { Depth::Values } else { Depth::Texts };
+        let classes = release.unit_classes.iter().copied();
+        let before = Content::of(formats.schema(&copy.format), &in_planned_order(view.units()), classes, depth);
+        drop(view);
+
+        let object = &self.planned.parsed.object;
+        let classes = self.planned.plan.audit.unit_classes();
+        let now = Content::of(formats.schema(&object.media_type), &object.units, classes, depth);
+        Ok(Some(before.transitions_to(&now)))
+    }
+
+    fn apply(&self, release: &EarlierRelease, transition: &Transition, effect: &mut Effect) {
+        let Some(before) = release.classes.get(transition.from as usize) else { return };
+        let is_dropped = transition.to.is_empty();
+        let mut classes = transition.to.iter().filter_map(|class| self.planned.plan.audit.classes.get(*class as usize));
+        let is_stricter = !is_dropped && classes.all(|class| self.is_stricter(before, class));
+
+        effect.is_stricter |= is_stricter;
+        effect.is_dropped_here |= is_dropped && !self.is_announced;
+
+        for (hub, _) in release.given.iter().filter(|(_, given)| given.contains(&transition.from)) {
+            let is_lost = self.unrecoverable.get(hub).is_some_and(|classes| classes.is_disjoint(&transition.to));
+            if is_stricter || (is_lost && !self.concealed.contains(hub)) {
+                effect.hubs.insert(*hub);
+            } else if is_lost {
+                effect.direct.insert(*hub);
+            }
+        }
+    }
+
+    fn is_stricter(&self, before: &MarkingClass, now: &MarkingClass) -> bool {
+        now.identifier_role > before.identifier_role || lacking(before, now, self.now).is_some()
+    }
+}

@@ -1,0 +1,82 @@
+//! The effects of a publish on stored objects: which are republished, and which are withdrawn from other hubs.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::MarkingClass;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::StoreError;
+
+use super::narrowing;
+use crate::catalog::ownership::own_versions;
+use crate::membership::MembershipSnapshot;
+use crate::publish::derived::{RaisedParts, container_class, dependents, lacking};
+use crate::publish::response::{AffectedObject, RepublishEffect};
+use crate::publish::{PlannedPublish, Publisher};
+
+/// Describes how a planned version affects earlier versions of its object, and objects derived from them.
+pub(in crate::publish) fn describe(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    effect: RepublishEffect,
+) -> Result<AffectedObject, StoreError> {
+    let object = &planned.parsed.object;
+    let stored = own_versions(&service.catalog, &object.uuid)?;
+    let is_new = stored.last().is_some_and(|newest| newest.object.version < object.version);
+
+    // Only a new version withdraws anything: from the hubs that it excludes, and the objects derived from earlier
+    // versions.
+    let earlier =
+        if is_new { narrowing::versions_before(&service.catalog, &object.uuid, object.version)? } else { Vec::new() };
+    let hubs = narrowing::hubs(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
+    let derived = if is_new { withdrawn_with(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
+
+    Ok(AffectedObject {
+        uuid: object.uuid.hyphenated(),
+        version: object.version.0,
+        effect,
+        objects: Vec::new(),
+        withdrawn_from: countries(&service.membership.snapshot(), &hubs),
+        derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
+        needs_confirmation: false,
+        reaches_all_holders: effect != RepublishEffect::Recalled
+            && planned.earlier.iter().all(|holders| holders.notified),
+    })
+}
+
+/// The live derived objects to withdraw because an input's earlier versions are withdrawn, or the input is now stricter.
+fn withdrawn_with(
+    service: &Publisher,
+    input: &PlannedPublish,
+    is_withdrawn: bool,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let catalog = &service.catalog;
+    let now = service.log.now();
+    let draft = &input.parsed.object;
+    let input_class = MarkingClass::from(&draft.marking);
+
+    let mut raised_by_source = BTreeMap::new();
+    dependents::served_closure(service, &draft.uuid, |dependent| {
+        // An object whose publisher named this input must stay at least as strict as the input as a whole.
+        let dependent_class = container_class(catalog, &dependent.record)?;
+        let is_too_open =
+            dependent.is_declared && dependent_class.is_some_and(|class| lacking(&class, &input_class, now).is_some());
+        if is_withdrawn || is_too_open {
+            return Ok(true);
+        }
+
+        // It may also quote a part whose marking is raised. Compare each version of the input only once.
+        let raised = match raised_by_source.entry(dependent.source) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(RaisedParts::by_draft(catalog, &dependent.source, draft, now)?),
+        };
+        raised.restrict(catalog, &dependent.record, now)
+    })
+}
+
+pub(in crate::publish) fn countries<'h>(
+    snapshot: &MembershipSnapshot,
+    hubs: impl IntoIterator<Item = &'h HubId>,
+) -> Vec<String> {
+    hubs.into_iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.country.to_string())).collect()
+}

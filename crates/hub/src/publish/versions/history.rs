@@ -1,0 +1,182 @@
+//! The release history of a local object.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use cresset_interop::ParsedObject;
+use cresset_interop::matching::MATCHABLE_PURPOSE;
+use cresset_policy::detectors::stated_kind_in;
+use cresset_policy::release::ReleaseAudit;
+use cresset_policy::{Addressing, Overrides};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+
+use crate::catalog::ownership::{Recipients, recipients};
+use crate::catalog::views::in_planned_order;
+use crate::catalog::{history, stored_view};
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::publish::{PublishError, Publisher};
+
+/// The newest version of a local object.
+pub struct PublishedVersion {
+    /// All of its units.
+    pub units: Units,
+    media_type: String,
+    /// `None` if it is imported.
+    native_digest: Option<[u8; 32]>,
+    /// Its releases whose records are stored, newest first, and then its history releases.
+    pub releases: Vec<ReleaseRecord>,
+}
+
+/// The record of one release.
+pub struct ReleaseRecord {
+    /// When it was logged.
+    pub at: UnixSeconds,
+    /// The release decision table, which records the units that each hub received.
+    pub table: ReleaseAudit,
+    pub(in crate::publish) overrides: Option<Overrides>,
+}
+
+impl PublishedVersion {
+    /// The record of the newest version and its [releases](Self::releases), without opening it.
+    pub(crate) fn find_releases(
+        service: &Publisher,
+        uuid: &ObjectUuid,
+    ) -> Result<(ObjectRecord, Vec<ReleaseRecord>), ServiceError> {
+        let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
+        let mut copies = Vec::from_iter(service.store.catalog.object_records(uuid)?.into_iter().filter(own));
+        copies.sort_by_key(|copy| Reverse((copy.object.version, copy.units, copy.header.is_none(), copy.object.index)));
+        let newest = copies.first().cloned().ok_or_else(|| {
+            ServiceError::not_found("an object of this hub with that UUID")
+                .hint("name the document itself if it is not published yet")
+        })?;
+
+        let mut releases = Vec::new();
+        for copy in copies.iter().filter(|copy| copy.object.version == newest.object.version) {
+            releases.extend(ReleaseRecord::read(service, &copy.object)?);
+            releases.extend(ReleaseRecord::of_history(service, copy)?);
+        }
+        releases.sort_by_key(|release| release.table.is_history());
+        Ok((newest, releases))
+    }
+
+    /// Loads the newest version and its release decisions.
+    pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
+        let (newest, releases) = Self::find_releases(service, uuid)?;
+        if newest.is_content_lost() {
+            let lost = ServiceError::not_found_text("the content of its newest version was lost in a restore");
+            return Err(lost.hint("publish the file again"));
+        }
+
+        let view = stored_view::open(&service.catalog, &newest.object)?
+            .ok_or_else(|| ServiceError::not_found("the object's content"))?;
+
+        let incomplete = || ServiceError::integrity("the stored object is incomplete");
+        let is_imported = view.share().origin_proof.is_some();
+        let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
+        let media_type = view.share().media_type.clone();
+        Ok(Self { units: in_planned_order(view.units()), media_type, native_digest, releases })
+    }
+
+    /// The object with its released markings, and its last addressing.
+    pub fn again(&self) -> Result<(ParsedObject, PublishParameters), ServiceError> {
+        let ReleaseRecord { table, overrides, .. } = self.releases.first().ok_or_else(no_record)?;
+        let parsed = self.parsed(table.object, table.version, table.situation.object.kind)?;
+        Ok((parsed, PublishParameters::of(table, *overrides)))
+    }
+
+    /// [`Self::again`] if the addressing is lost: only for hubs that have all of the version, so that nobody gets more than before.
+    fn for_holders(
+        &self,
+        service: &Publisher,
+        copy: &ObjectRef,
+        hubs: BTreeSet<HubId>,
+    ) -> Result<(ParsedObject, PublishParameters), ServiceError> {
+        let kind = stated_kind_in(service.catalog.formats.schema(&self.media_type), &self.units);
+        let addressing = Addressing { to: hubs, only: true, ..Addressing::default() };
+        let parameters = PublishParameters { addressing, ..PublishParameters::default() };
+        Ok((self.parsed(copy.uuid, copy.version, kind)?, parameters))
+    }
+
+    fn parsed(&self, uuid: ObjectUuid, version: ObjectVersion, kind: ObjectKind) -> Result<ParsedObject, ServiceError> {
+        let container = self.units.first().ok_or_else(no_record)?;
+        let imported = || PublishError::Imported { uuid: uuid.hyphenated() };
+        let object = CtiObject {
+            uuid,
+            version,
+            media_type: self.media_type.clone(),
+            kind,
+            // Unlabelled units keep the default that they were given.
+            source: None,
+            marking: container.marking.clone(),
+            units: self.units.clone(),
+            native_digest: self.native_digest.ok_or_else(imported)?,
+        };
+        Ok(ParsedObject { object, warnings: Vec::new() })
+    }
+}
+
+pub(crate) fn no_record() -> ServiceError {
+    ServiceError::not_found("the record of its release").hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
+}
+
+impl ReleaseRecord {
+    /// Reads the release decision of a local copy. `None` if that record is lost.
+    pub(crate) fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
+        let at = object.index.0;
+        let entry = service.store.logs.entries(&object.log, at..at + 1)?.pop();
+        let audit = service.store.logs.audit_part(&object.log, object.index)?;
+        let overrides = audit.as_ref().and_then(|audit| Overrides::of_record(&audit.audit));
+        let table = audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok());
+        // The object and its record become visible just before their leaf does.
+        let at = entry.map_or_else(|| service.log.now(), |entry| entry.leaf.time);
+        Ok(table.map(|table| Self { at, table, overrides }))
+    }
+
+    /// Reads the decisions by which new members got a local copy as history.
+    pub(crate) fn of_history(service: &Publisher, copy: &ObjectRecord) -> Result<Vec<Self>, ServiceError> {
+        let releases = history::releases(&service.store, copy)?;
+        releases.iter().rev().filter_map(|release| Self::read(service, &release.object).transpose()).collect()
+    }
+
+    /// Positions of the units that a recipient was given.
+    pub fn given(&self, recipient: usize) -> BTreeSet<u32> {
+        let released = self.table.released_classes(recipient);
+        let units = (0u32..).zip(self.table.unit_classes());
+        units.filter(|(_, class)| released.contains(class)).map(|(unit, _)| unit).collect()
+    }
+}
+
+/// The current version with its released markings, and a request addressed to the recipients of all its releases.
+pub(in crate::publish) fn current(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+) -> Result<(CtiObject, PublishParameters), ServiceError> {
+    let Some(record) = service.catalog.current(uuid)?.live() else {
+        return Err(ServiceError::usage("the object is withdrawn"));
+    };
+
+    // If a restore has lost the record of its release, only the hubs that are known to have it can be addressed.
+    let published = PublishedVersion::find(service, uuid)?;
+    let (parsed, PublishParameters { mut addressing, urgent, .. }) = match recipients(&service.catalog, &record)? {
+        Recipients::Unknown(hubs) if published.releases.is_empty() => {
+            published.for_holders(service, &record.object, hubs)?
+        }
+        _ => published.again()?,
+    };
+
+    for release in &published.releases {
+        addressing.to.extend(&release.table.named);
+        addressing.groups.extend(&release.table.situation.addressed_groups);
+        addressing.only &= release.table.situation.only;
+    }
+
+    let media_type = Some(parsed.object.media_type.clone());
+    let destroy_by = parsed.object.marking.destroy_by;
+    let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
+    let parameters = PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..Default::default() };
+    Ok((parsed.object, parameters))
+}

@@ -1,0 +1,254 @@
+//! Finds the hubs that hold data which a stricter version withholds from them. Used by withdrawals and dry runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use cresset_federation::BRIDGE_ROLE;
+use cresset_policy::{MarkingClass, ReleaseAudit};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use crate::catalog::ownership::{Recipients, own_versions, recipients};
+use crate::catalog::views::in_planned_order;
+use crate::catalog::{Catalog, superseded};
+use crate::publish::class_index::ClassIndex;
+
+/// The local copies before `version` that other hubs may still hold, oldest first.
+pub(crate) fn versions_before(
+    catalog: &Catalog,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut earlier = Vec::new();
+    for record in own_versions(catalog, uuid)?.into_iter().filter(|record| record.object.version < version) {
+        if record.standing == ObjectStatus::Own || superseded::is_hidden(&catalog.store, &record)? {
+            earlier.push(record);
+        }
+    }
+    Ok(earlier)
+}
+
+/// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `load_units` loads
+/// the new version's units in plan order.
+pub(crate) fn hubs(
+    catalog: &Catalog,
+    earlier: &[ObjectRecord],
+    new_table: &ReleaseAudit,
+    load_units: impl Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    let previous = earlier.last().map(|record| record.object.version);
+    let mut excluded = BTreeSet::new();
+    let mut unrecorded = BTreeSet::new();
+
+    for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
+        match recipients(catalog, old)? {
+            Recipients::Recorded(tables) => {
+                for old_table in tables {
+                    excluded.extend(of_release(catalog, old, &old_table, new_table, &load_units)?);
+                }
+            }
+
+            // A restore has lost the decision table. If anything is stricter, assume that it affects every known
+            // recipient, or every hub if none is known.
+            Recipients::Unknown(known) if !restricts(catalog, old, &load_units)? => unrecorded.extend(known),
+            Recipients::Unknown(known) if known.is_empty() => {
+                excluded.extend(new_table.recipients.iter().map(|recipient| recipient.hub))
+            }
+            Recipients::Unknown(known) => excluded.extend(known),
+        }
+    }
+
+    // Which units these hubs got is unknown, so they count if any other hub does, or if they get nothing now.
+    unrecorded.retain(|hub| !excluded.is_empty() || !classes_by_hub(new_table).contains_key(hub));
+    excluded.append(&mut unrecorded);
+    Ok(excluded)
+}
+
+/// The recipients of one release of `old` that got a unit which they lose through its marking in the new version.
+fn of_release(
+    catalog: &Catalog,
+    old: &ObjectRecord,
+    old_table: &ReleaseAudit,
+    new_table: &ReleaseAudit,
+    load_units: &dyn Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<BTreeSet<HubId>, StoreError> {
+    let mut given = classes_by_hub(old_table);
+    let releases = ReleasePair { old_table, new_table, given_now: classes_by_hub(new_table) };
+
+    // The tables alone usually rule a loss out, which saves opening both versions.
+    if !given.iter().any(|(hub, classes)| releases.may_lose_any_unit(hub, classes)) {
+        return Ok(BTreeSet::new());
+    }
+
+    let changes = match changed_classes(catalog, old, old_table, new_table, load_units)? {
+        Some(changes) => changes,
+        None => possible_changes(old_table, new_table),
+    };
+    given.retain(|hub, classes| {
+        changes.iter().any(|&(from, to)| classes.contains(&from) && releases.loses_unit(hub, from, to))
+    });
+    Ok(given.into_keys().collect())
+}
+
+/// The decision tables of two successive versions.
+struct ReleasePair<'t> {
+    old_table: &'t ReleaseAudit,
+    new_table: &'t ReleaseAudit,
+    /// The classes of the new version that each hub gets.
+    given_now: BTreeMap<HubId, BTreeSet<u32>>,
+}
+
+impl ReleasePair<'_> {
+    /// Whether a hub must give up a unit that moves from one marking class to another.
+    fn loses_unit(&self, hub: &HubId, old_class: u32, new_class: u32) -> bool {
+        if self.given_now.get(hub).is_none_or(|classes| !classes.contains(&new_class)) {
+            return true;
+        }
+
+        // A bridge passes units on to partners, which a higher label may exclude. Once a view is superseded, a restored bridge can no
+        // longer read it to find that out.
+        let is_raised = class_tlp(self.new_table, new_class) > class_tlp(self.old_table, old_class);
+        is_raised && self.is_bridge(hub)
+    }
+
+    /// Whether any move of a unit could take it from a hub that was given `old_classes`.
+    fn may_lose_any_unit(&self, hub: &HubId, old_classes: &BTreeSet<u32>) -> bool {
+        let Some(widest) = old_classes.iter().min_by_key(|class| class_tlp(self.old_table, **class)) else {
+            return false;
+        };
+        (0u32..).take(self.new_table.classes.len()).any(|new_class| self.loses_unit(hub, *widest, new_class))
+    }
+
+    fn is_bridge(&self, hub: &HubId) -> bool {
+        self.new_table.recipients.iter().any(|recipient| recipient.hub == *hub && recipient.roles.contains(BRIDGE_ROLE))
+    }
+}
+
+fn class_tlp(table: &ReleaseAudit, class: u32) -> Option<Tlp> {
+    table.classes.get(class as usize).map(|class| class.tlp)
+}
+
+/// Indexes the classes of a stored version by the [`identity`] of each unit. `None` unless all its units are readable.
+fn index_stored_classes(
+    catalog: &Catalog,
+    copy: &ObjectRecord,
+    table: &ReleaseAudit,
+) -> Result<Option<ClassIndex<u64>>, StoreError> {
+    let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
+    if view.units().len() != table.unit_classes().count() {
+        return Ok(None);
+    }
+
+    let units = in_planned_order(view.units());
+    let occurrences = units.iter().map(|unit| identity(&unit)).zip(table.unit_classes()).collect();
+    Ok(Some(ClassIndex::new(occurrences)))
+}
+
+/// The old and new class of each unit whose marking has changed. `None` if a restore has left only a part of either version.
+fn changed_classes(
+    catalog: &Catalog,
+    old: &ObjectRecord,
+    old_table: &ReleaseAudit,
+    new_table: &ReleaseAudit,
+    load_units: &dyn Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<Option<BTreeSet<(u32, u32)>>, StoreError> {
+    // Open one version at a time, since either may be large.
+    let Some(old_index) = index_stored_classes(catalog, old, old_table)? else { return Ok(None) };
+    let Some(units) = load_units()? else { return Ok(None) };
+    if units.len() != new_table.unit_classes().count() {
+        return Ok(None);
+    }
+
+    let mut changed = BTreeSet::new();
+    for (unit, new_class) in units.iter().zip(new_table.unit_classes()) {
+        let Some(new_marking) = new_table.classes.get(new_class as usize) else { continue };
+        let old_classes: Vec<u32> = old_index.find_classes(identity(&unit)).collect();
+
+        // Equal units may occur under several markings. This one has changed only if it matches none of them.
+        let mut old_markings = old_classes.iter().filter_map(|class| old_table.classes.get(*class as usize));
+        if !old_markings.any(|old_marking| is_unchanged(old_marking, new_marking)) {
+            changed.extend(old_classes.into_iter().map(|old_class| (old_class, new_class)));
+        }
+    }
+    Ok(Some(changed))
+}
+
+/// [`changed_classes`] from the tables alone: a class that has gained units may have gained them from any other.
+fn possible_changes(old_table: &ReleaseAudit, new_table: &ReleaseAudit) -> BTreeSet<(u32, u32)> {
+    let sizes_before = class_sizes(old_table);
+    let mut changed = BTreeSet::new();
+    for (class, size) in class_sizes(new_table) {
+        let Some(marking) = new_table.classes.get(class as usize) else { continue };
+        let (same, others): (Vec<_>, Vec<_>) =
+            (0u32..).zip(&old_table.classes).partition(|(_, old)| is_unchanged(old, marking));
+
+        let size_before: usize = same.iter().filter_map(|(old, _)| sizes_before.get(old)).sum();
+        if size > size_before {
+            changed.extend(others.into_iter().map(|(old, _)| (old, class)));
+        }
+    }
+    changed
+}
+
+fn class_sizes(table: &ReleaseAudit) -> BTreeMap<u32, usize> {
+    let mut sizes = BTreeMap::new();
+    for class in table.unit_classes() {
+        *sizes.entry(class).or_default() += 1;
+    }
+    sizes
+}
+
+/// A retention period moves the destroy-by time with each version, which is no reason to withdraw anything.
+fn is_unchanged(old: &MarkingClass, new: &MarkingClass) -> bool {
+    let is_extended = old.destroy_by.is_some() && old.destroy_by < new.destroy_by;
+    if is_extended { *old == MarkingClass { destroy_by: old.destroy_by, ..new.clone() } } else { old == new }
+}
+
+/// Whether the new version's units further restrict a unit of `old`, or cannot be read.
+fn restricts(
+    catalog: &Catalog,
+    old: &ObjectRecord,
+    units: &dyn Fn() -> Result<Option<Units>, StoreError>,
+) -> Result<bool, StoreError> {
+    let mut before = BTreeMap::<u64, Vec<Marking>>::new();
+    if let Some(view) = catalog.open_if_readable(&old.object)? {
+        for unit in view.units().iter() {
+            let markings = before.entry(identity(&unit)).or_default();
+            if !markings.contains(&unit.marking) {
+                markings.push(unit.marking.clone());
+            }
+        }
+    }
+
+    let is_restricted = |unit: &Unit| {
+        let markings = before.get(&identity(unit));
+        markings.is_some_and(|markings| markings.iter().all(|was| adds_restriction(was, &unit.marking)))
+    };
+    Ok(units()?.is_none_or(|units| units.iter().any(|unit| is_restricted(&unit))))
+}
+
+/// Labelling an unlabelled unit adds a restriction only if the label is stricter than the default.
+fn adds_restriction(old: &Marking, new: &Marking) -> bool {
+    if old.tlp_is_default && !new.tlp_is_default { new.tlp > old.tlp } else { !old.at_least_as_strict_as(new) }
+}
+
+/// The marking classes of units that each recipient got.
+pub(in crate::publish) fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
+    let released = table.recipients.iter().enumerate().map(|(at, hub)| (hub.hub, table.released_classes(at)));
+    released.filter(|(_, classes)| !classes.is_empty()).collect()
+}
+
+/// Identifies a unit across versions by its UUID or else its values. Paths are unsuitable, as they shift when a marking changes.
+pub(in crate::publish) fn identity(unit: &Unit) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    match (unit.kind, unit.uuid) {
+        (UnitKind::Container, _) => {}
+        (_, Some(ObjectUuid(uuid))) => uuid.hash(&mut hasher),
+        (_, None) => unit.attributes.iter().for_each(|field| field.value.hash(&mut hasher)),
+    }
+    hasher.finish()
+}
