@@ -41,12 +41,14 @@ impl ReviewService {
         let without_label = IntakeOptions { label: None, ..options };
         let (native, parameters) =
             self.publisher.take_in(corrected.native, without_label, caller.uid, own.order.clone()).await?;
-        if let Some((_, new_answers)) = &remembered {
-            new_answers.save(&self.store, &own.uuid)?;
-        }
+        let remember_answers = || match &remembered {
+            Some((_, new_answers)) => new_answers.save(&self.store, &own.uuid),
+            None => Ok(()),
+        };
 
         // The reviewer may ask for the corrected document instead of a publish.
         if request.document {
+            remember_answers()?;
             self.record_case(uid, reason, &said(&request), &case);
             let document = String::from_utf8(native).map_err(ServiceError::internal)?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
@@ -61,6 +63,8 @@ impl ReviewService {
             hold_s: None,
             keep_at_home: false,
         };
+
+        remember_answers()?;
         markings.save(&self.publisher)?;
         let published = match self.publisher.release(release).await {
             Ok(published) => published,
