@@ -14,7 +14,7 @@ use crate::publish::hold::queue::{self, HoldError};
 use crate::review::{self, ReviewQueueCase};
 
 pub(crate) async fn run(publisher: Arc<Publisher>) {
-    let follower = Follower::new(publisher.catalog.clone(), "cleanup").of_removals();
+    let follower = Follower::new(publisher.catalog().clone(), "cleanup").of_removals();
     follower.changes(|changes| clear(&publisher, changes)).await;
 }
 
@@ -31,13 +31,13 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
 
     // Sightings belong to the whole object, so they stay while a later version is live.
     for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
-        if !matches!(publisher.catalog.current(&uuid)?, CurrentVersion::Live(_)) {
-            publisher.store.sightings.remove_event_sightings(&uuid)?;
+        if !matches!(publisher.catalog().current(&uuid)?, CurrentVersion::Live(_)) {
+            publisher.store().sightings.remove_event_sightings(&uuid)?;
         }
     }
 
     // Purge even if nothing was found: cases that were closed earlier may still be in a table file.
-    Ok(publisher.store.keys.purge_deleted_rows()?)
+    Ok(publisher.store().keys.purge_deleted_rows()?)
 }
 
 /// Cancels every held publish that contains an erased version.
@@ -61,14 +61,14 @@ fn cancel_held_publishes(publisher: &Publisher, erased: &[&ObjectRecord]) -> Res
 /// Removes the review cases of this hub's erased versions. That of a received object went when the object was hidden.
 fn remove_review_cases(publisher: &Publisher, erased: &[&ObjectRecord]) -> Result<(), ServiceError> {
     let mut obsolete = Vec::new();
-    for (number, case) in review::cases(&publisher.review)? {
+    for (number, case) in review::cases(publisher.review())? {
         if matches!(case, ReviewQueueCase::Own(_)) && is_own_version_erased(publisher, erased, &case.object()) {
             obsolete.push(number);
         }
     }
 
     if !obsolete.is_empty() {
-        publisher.store.queues.remove(Queue::Review, &obsolete)?;
+        publisher.store().queues.remove(Queue::Review, &obsolete)?;
     }
     Ok(())
 }
@@ -79,6 +79,6 @@ fn is_own_version_erased(
     erased: &[&ObjectRecord],
     (uuid, version): &(ObjectUuid, ObjectVersion),
 ) -> bool {
-    let mut own = erased.iter().filter(|record| record.origin == publisher.me);
+    let mut own = erased.iter().filter(|record| record.origin == publisher.me());
     own.any(|record| record.object.uuid == *uuid && record.object.version >= *version)
 }

@@ -115,7 +115,7 @@ impl ControlServices {
         let policy = || services.policy.clone();
         let withdrawals = || services.withdrawals.clone();
         let sync = || services.sync.clone();
-        let benign = || services.publisher.benign.clone();
+        let benign = || services.publisher.benign().clone();
         let store = || services.store.clone();
         let orders = || OperatorActionLog::new(services);
 

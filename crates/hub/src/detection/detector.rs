@@ -94,7 +94,7 @@ impl<'a> IndicatorAssessor<'a> {
         let mut assessor = Self {
             reader: reader.of_all_formats(),
             sightings,
-            guard: sightings.publisher.benign.guard(),
+            guard: sightings.publisher.benign().guard(),
             now: sightings.log.now().0,
             min_score: 0,
             has_scores: false,

@@ -51,13 +51,13 @@ impl HistoryService {
     /// What this hub has given and received.
     pub fn progress(&self) -> Result<HistoryProgress, StoreError> {
         let obstacle = self.obstacle.lock().clone();
-        HistoryProgress::read(&self.publisher.log, obstacle)
+        HistoryProgress::read(self.publisher.log(), obstacle)
     }
 
     /// Approves the release of a group's earlier TLP:AMBER objects, to its present members and from its present date.
     pub fn approve(&self, name: &str, user: u32) -> Result<(), ServiceError> {
-        let store = &self.publisher.store;
-        let snapshot = self.publisher.membership.snapshot();
+        let store = self.publisher.store();
+        let snapshot = self.publisher.membership().snapshot();
 
         let group = snapshot.groups.values().find(|group| group.name == name || group.id.to_string() == name);
         let group = group.ok_or_else(|| {
@@ -72,7 +72,7 @@ impl HistoryService {
         let _jobs = self.jobs.lock();
         let job = HistoryJob::load(store, request)?;
         if job.approver.is_none() {
-            let approver = Some(Approver { user, at: self.publisher.log.now() });
+            let approver = Some(Approver { user, at: self.publisher.log().now() });
             HistoryJob { approver, pass: Pass::default(), ..job }.save(store, request)?;
             self.wake.notify_one();
         }
@@ -81,9 +81,9 @@ impl HistoryService {
 
     /// Decides again on everything that was withheld.
     pub fn retry(&self) -> Result<(), ServiceError> {
-        let store = &self.publisher.store;
+        let store = self.publisher.store();
         let _jobs = self.jobs.lock();
-        for request in &self.publisher.membership.snapshot().history {
+        for request in &self.publisher.membership().snapshot().history {
             HistoryJob { pass: Pass::default(), ..HistoryJob::load(store, request)? }.save(store, request)?;
         }
         self.wake.notify_one();
@@ -91,9 +91,9 @@ impl HistoryService {
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut changes = self.publisher.membership.changes();
+        let mut changes = self.publisher.membership().changes();
         loop {
-            self.publisher.log.urgency.stand_aside().await;
+            self.publisher.log().urgency.stand_aside().await;
             let outcome = cresset_tasks::block_in_place(|| self.advance());
             self.note_obstacle(outcome.as_ref().err().map(|error| error.message.clone()));
             match outcome {
@@ -119,8 +119,8 @@ impl HistoryService {
 
     /// Does one page of each unfinished job, and returns whether there was any. After an error the page is repeated.
     pub(super) fn advance(&self) -> Result<bool, ServiceError> {
-        let store = &self.publisher.store;
-        let snapshot = self.publisher.membership.snapshot();
+        let store = self.publisher.store();
+        let snapshot = self.publisher.membership().snapshot();
         let mut has_worked = false;
         for request in &snapshot.history {
             let _jobs = self.jobs.lock();
@@ -144,10 +144,10 @@ impl HistoryService {
     /// Lets live publishes finish first. Fails unless this hub may release, and its catalog reflects its whole log.
     fn wait_for_turn(&self) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
-        publisher.under_way.wait_for_current();
+        publisher.object_locks().wait_for_current();
         publisher.check_may_publish()?;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
-        if !publisher.log.writer.status().gate_open || self.may_have_queued_version()? {
+        if !publisher.log().writer.status().gate_open || self.may_have_queued_version()? {
             return Err(log_unavailable());
         }
         // After a restore, the log may have later versions and withdrawals of the stored objects.
@@ -162,12 +162,12 @@ impl HistoryService {
     /// Whether the log's queue may hold a version that the catalog does not show yet. Every version has a private RELEASE leaf,
     /// whereas a TLP:RED one has no PUBLISH leaf.
     pub(super) fn may_have_queued_version(&self) -> Result<bool, StoreError> {
-        Ok(!self.publisher.store.queued_entries(LeafKind::Private)?.is_empty())
+        Ok(!self.publisher.store().queued_entries(LeafKind::Private)?.is_empty())
     }
 
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
     fn next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let saved_position = match &job.pass.position {
             Some(text) => catalog.decode_cursor(text)?,
             None => None,
@@ -205,9 +205,9 @@ impl HistoryService {
             self.lifecycle.sync.withdrawals.withdraw_late_history(copy)?;
         }
 
-        let _prefetch = self.publisher.store.prefetch_records(copies.iter().map(|copy| copy.object.uuid));
+        let _prefetch = self.publisher.store().prefetch_records(copies.iter().map(|copy| copy.object.uuid));
         let scope = HistoryScope { group: request.group, approver: job.approver };
-        let selector = Selector { catalog: &self.publisher.catalog, scope, since: job.since, hubs: &job.hubs };
+        let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
         let mut selections = Vec::new();
         for selection in parallel::PUBLISH.map(copies, |copy| selector.select(copy)) {
             selections.extend(selection?);

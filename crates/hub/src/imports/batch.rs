@@ -54,7 +54,7 @@ impl ImportService {
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
 
-        let prefetch = publisher.store.prefetch_records(objects.iter().map(|object| object.share.uuid));
+        let prefetch = publisher.store().prefetch_records(objects.iter().map(|object| object.share.uuid));
         let identities = objects.iter().map(|object| self.identify(object)).collect::<Result<Vec<_>, _>>()?;
         drop(prefetch);
 
@@ -65,7 +65,7 @@ impl ImportService {
         let mut outcomes = BTreeMap::new();
         let mut views = Vec::new();
         let mut imports = Vec::new();
-        let prefetch = publisher.store.prefetch_records(identities.iter().map(|identity| identity.uuid));
+        let prefetch = publisher.store().prefetch_records(identities.iter().map(|identity| identity.uuid));
         for (position, (identity, view)) in identities.into_iter().zip(filtered).enumerate() {
             match self.judge(source, position, identity, view)? {
                 ImportDecision::Done(outcome) => {
@@ -126,7 +126,7 @@ impl ImportService {
     }
 
     fn identify(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let share = &object.share;
         let mut served = catalog.own_copies(&share.uuid)?;
         served.retain(|copy| copy.object.version == share.version && copy.standing == ObjectStatus::Own);
@@ -154,7 +154,7 @@ impl ImportService {
         identity: ImportIdentity,
         filtered: Result<ForeignView, ImportRejection>,
     ) -> Result<ImportDecision, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let partner = source.partner.consortium;
         let ImportIdentity { uuid, version, root, origin, is_repeat } = identity;
 
@@ -222,7 +222,7 @@ impl ImportService {
 
         // This hub's records must be earlier imports from the same partner and origin.
         if !own.is_empty() {
-            let Some(import) = self.publisher.catalog.import(&identity.uuid)? else {
+            let Some(import) = self.publisher.catalog().import(&identity.uuid)? else {
                 return Ok(Some(ImportOutcome::OtherOwner));
             };
             if import.partner != partner || import.origin.is_some_and(|origin| origin != identity.origin) {
@@ -270,7 +270,7 @@ impl ImportService {
     /// Records the objects' owners, and drops the withdrawn copies that they replace. If an object will not be published, its
     /// withdrawn copies are kept, because they are the only record of who owns the UUID.
     fn prepare_store(&self, plans: &[PlannedPublish], imports: &mut [PendingImport]) -> Result<(), ServiceError> {
-        let is_stopped = self.publisher.log.may_log_release().is_err();
+        let is_stopped = self.publisher.log().may_log_release().is_err();
         let mut update = WithdrawalBatch::default();
         for (planned, import) in plans.iter().zip(imports) {
             update.cursors.append(&mut import.update.cursors);
@@ -282,7 +282,7 @@ impl ImportService {
         if update.cursors.is_empty() && update.standings.is_empty() {
             return Ok(());
         }
-        Ok(self.publisher.store.update(update)?)
+        Ok(self.publisher.store().update(update)?)
     }
 
     /// Runs the steps after a publish. They also run for a repeated publish, because a crash may have interrupted them.
@@ -296,7 +296,7 @@ impl ImportService {
         }
 
         if let Some(foreign) = &planned.foreign {
-            sightings::add(&publisher.store, &sightings::received(publisher.me, publisher.log.now(), &foreign.view))?;
+            sightings::add(publisher.store(), &sightings::received(publisher.me(), publisher.log().now(), &foreign.view))?;
         }
 
         // Hubs that do not get this version must stop serving the earlier ones.

@@ -65,7 +65,7 @@ impl ImportService {
         // Publish again only if the chain, the recipients or the release rules have changed.
         let inputs = AnnouncementInputs {
             rosters: chain.iter().map(|roster| roster.digest()).collect(),
-            recipients: publish::recipients(&publisher.membership.snapshot(), &publisher.me),
+            recipients: publish::recipients(&publisher.membership().snapshot(), &publisher.me()),
             rules: publisher.release_rules(),
         };
         let mut announced = self.announced.lock();
@@ -75,7 +75,7 @@ impl ImportService {
 
         self.check_ready()?;
         let chain_object =
-            || ParsedObject { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
+            || ParsedObject { object: partner_rosters::object(&publisher.me(), chain), warnings: Vec::new() };
         let mut parameters = PublishParameters::default();
         let mut plans = publish::plan_as_marked(publisher, chain_object(), &parameters)?;
 
@@ -131,7 +131,7 @@ impl ImportService {
         class: Class,
     ) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         self.check_log_accepts_entries()?;
 
         let is_from_partner = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
@@ -148,7 +148,7 @@ impl ImportService {
 
     /// Fails until the log accepts entries. Before that a publish is only queued, and the next call would not find its object.
     fn check_log_accepts_entries(&self) -> Result<(), ServiceError> {
-        if !self.publisher.log.writer.status().gate_open {
+        if !self.publisher.log().writer.status().gate_open {
             return Err(ServiceError::not_yet("the log does not accept entries yet").hint("`cresset status` says why"));
         }
         Ok(())

@@ -158,7 +158,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     // The restored database is older than these leaves, and has to catch up with what they record.
     cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log))?;
     let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
-    cresset_tasks::block_in_place(|| policy::on_log_recovered(&lifecycle.publisher.policy))?;
+    cresset_tasks::block_in_place(|| policy::on_log_recovered(lifecycle.publisher.policy()))?;
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");

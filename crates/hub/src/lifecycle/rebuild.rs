@@ -94,6 +94,6 @@ fn rebuild(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Result<(), Store
         return Ok(());
     }
 
-    let _object = publisher.under_way.enter([leaf.object().uuid].into());
+    let _object = publisher.object_locks().enter([leaf.object().uuid].into());
     lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild(publisher))
 }

@@ -77,9 +77,9 @@ pub async fn run(
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-    let mut warnings = cresset_tasks::block_in_place(|| losses::warnings(&lifecycle.publisher.catalog))?;
+    let mut warnings = cresset_tasks::block_in_place(|| losses::warnings(lifecycle.publisher.catalog()))?;
     warnings.extend(lost_statements(lifecycle)?);
-    if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy.fault() {
+    if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy().fault() {
         warnings.push(format!(
             "the national policy {digest} is lost. Until you adopt it again, the hub releases nothing, and accounts read under the \
              policy before it"

@@ -69,7 +69,7 @@ fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
 /// Plans a cut-off publish again with its original parameters, under the current roster and policy, and executes
 /// it.
 fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
-    let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(permanent_error)?;
+    let view = stored_view::read(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
     let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
     let parameters = PublishParameters::of(&original, Overrides::of_record(&closed.audit.audit));
 
@@ -84,7 +84,7 @@ fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), Rep
     let mut object = object.ok_or_else(|| RepublishError::Permanent("the object is not complete".to_owned()))?;
     let was_kept_at_home = original.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
-    lifecycle.publisher.policy.current().label(&mut object);
+    lifecycle.publisher.policy().current().label(&mut object);
 
     let parsed = ParsedObject { object, warnings: Vec::new() };
     let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(refused)?;

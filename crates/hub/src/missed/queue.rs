@@ -20,9 +20,9 @@ pub(super) struct OwedUpdate {
 
 /// What is owed of each local object that these changes concern.
 pub(super) fn examine(publisher: &Publisher, changes: &[Change]) -> Result<Vec<OwedUpdate>, PublishError> {
-    let own = changes.iter().filter(|change| change.record.origin == publisher.me);
+    let own = changes.iter().filter(|change| change.record.origin == publisher.me());
     let objects: BTreeSet<ObjectUuid> = own.map(|change| change.record.object.uuid).collect();
-    let _prefetch = publisher.store.prefetch_records(objects.iter().copied());
+    let _prefetch = publisher.store().prefetch_records(objects.iter().copied());
 
     let mut updates = Vec::new();
     for uuid in objects {

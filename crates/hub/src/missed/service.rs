@@ -40,7 +40,7 @@ impl MissedUpdateService {
             tracing::warn!(%error, "missed versions are not sent until the store can be written");
         }
 
-        let follower = Follower::new(publisher.catalog.clone(), "missed-updates");
+        let follower = Follower::new(publisher.catalog().clone(), "missed-updates");
         Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
 
@@ -50,13 +50,13 @@ impl MissedUpdateService {
 
         // The queue may lag behind the change feed, so the changes that it has not seen correct it below.
         let position = self.follower.position()?.unwrap_or(Cursor::START);
-        let page = publisher.catalog.feed(position, UNSEEN_CHANGES_MAX).next_page()?;
+        let page = publisher.catalog().feed(position, UNSEEN_CHANGES_MAX).next_page()?;
         let unseen = queue::examine(publisher, &page.items)?;
 
-        let snapshot = publisher.membership.snapshot();
+        let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut objects = queue::page(&publisher.store, &hub.id, COUNTED_MAX)?;
+            let mut objects = queue::page(publisher.store(), &hub.id, COUNTED_MAX)?;
             for update in &unseen {
                 if update.hubs.contains(&hub.id) {
                     objects.insert(update.uuid);
@@ -81,7 +81,7 @@ impl MissedUpdateService {
 
     /// Updates the states in a report that was made before a block or the emergency stop was lifted.
     pub fn refresh_states(&self, report: &mut [MissedUpdates]) {
-        let snapshot = self.publisher.membership.snapshot();
+        let snapshot = self.publisher.membership().snapshot();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
             if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain) {
                 missed.state = self.state(&hub.id);
@@ -90,7 +90,7 @@ impl MissedUpdateService {
     }
 
     fn state(&self, hub: &HubId) -> MissedUpdatesState {
-        if !self.publisher.membership.snapshot().may_receive(hub) || self.publisher.check_ready().is_err() {
+        if !self.publisher.membership().snapshot().may_receive(hub) || self.publisher.check_ready().is_err() {
             return MissedUpdatesState::Waiting;
         }
         MissedUpdatesState::Sending
@@ -98,12 +98,12 @@ impl MissedUpdateService {
 
     /// Sends missed updates for as long as the node runs.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut membership = self.publisher.membership.changes();
-        let mut catalog = self.publisher.catalog.subscribe();
+        let mut membership = self.publisher.membership().changes();
+        let mut catalog = self.publisher.catalog().subscribe();
         let mut last_error = String::new();
 
         loop {
-            self.publisher.log.urgency.stand_aside().await;
+            self.publisher.log().urgency.stand_aside().await;
             match cresset_tasks::block_in_place(|| self.advance()) {
                 Ok(true) => tokio::task::yield_now().await,
 
@@ -131,16 +131,16 @@ impl MissedUpdateService {
         resend::note_upgrade(publisher)?;
 
         // After a restore, the log may have later versions and releases than the catalog.
-        if !publisher.log.writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
+        if !publisher.log().writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
             return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
         }
 
         let mut has_more = self.follower.advance(|changes| self.enqueue(&queue::examine(publisher, changes)?))?;
-        if publisher.log.may_log_release().is_err() {
+        if publisher.log().may_log_release().is_err() {
             return Ok(has_more);
         }
 
-        let snapshot = publisher.membership.snapshot();
+        let snapshot = publisher.membership().snapshot();
         for hub in snapshot.roster.hubs().iter().filter(|hub| snapshot.may_receive(&hub.id)) {
             has_more |= self.send_page(&hub.id, &snapshot)?;
         }
@@ -148,8 +148,8 @@ impl MissedUpdateService {
     }
 
     fn enqueue(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
-        for hub in self.publisher.membership.snapshot().roster.hubs() {
-            queue::apply(&self.publisher.store, &hub.id, updates)?;
+        for hub in self.publisher.membership().snapshot().roster.hubs() {
+            queue::apply(self.publisher.store(), &hub.id, updates)?;
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ impl MissedUpdateService {
     /// Works off the start of a hub's queue, and returns whether there was anything.
     fn send_page(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = queue::page(&publisher.store, hub, STEP_OBJECTS)?;
+        let objects = queue::page(publisher.store(), hub, STEP_OBJECTS)?;
         if objects.is_empty() {
             return Ok(false);
         }
@@ -169,17 +169,17 @@ impl MissedUpdateService {
         resend::send_notices(publisher, &objects)?;
 
         self.check_ready(snapshot)?;
-        queue::remove(&publisher.store, hub, &objects)?;
+        queue::remove(publisher.store(), hub, &objects)?;
         Ok(true)
     }
 
     /// Fails unless this hub may release, and its catalog shows every version and withdrawal in its log.
     fn check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
-        publisher.under_way.wait_for_current();
+        publisher.object_locks().wait_for_current();
         publisher.check_may_publish()?;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
-        if !publisher.store.queued_entries(LeafKind::Private)?.is_empty() {
+        if !publisher.store().queued_entries(LeafKind::Private)?.is_empty() {
             return Err(ServiceError::not_yet("the log does not accept entries at the moment"));
         }
 
@@ -187,7 +187,7 @@ impl MissedUpdateService {
         while sync.withdrawals.follow(&sync.ingest.intake)? {}
 
         // A hub that has just returned must be offered the version before a notice, and one that was just blocked got neither.
-        if !Arc::ptr_eq(snapshot, &publisher.membership.snapshot()) {
+        if !Arc::ptr_eq(snapshot, &publisher.membership().snapshot()) {
             return Err(PublishError::RosterChanged.into());
         }
         Ok(())

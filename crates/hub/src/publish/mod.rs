@@ -136,49 +136,125 @@ pub struct HoldCoordinator {
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {
     /// This hub.
-    pub me: HubId,
-    pub(crate) store: Arc<Store>,
+    me: HubId,
+    store: Arc<Store>,
     /// Roster and groups.
-    pub membership: Arc<Membership>,
+    membership: Arc<Membership>,
     /// The local log.
-    pub log: Arc<LocalLog>,
+    log: Arc<LocalLog>,
     /// The policy in force.
-    pub policy: Arc<PolicyService>,
-    pub(crate) catalog: Arc<Catalog>,
+    policy: Arc<PolicyService>,
+    catalog: Arc<Catalog>,
     /// The review queue.
-    pub review: Arc<ReviewQueue>,
+    review: Arc<ReviewQueue>,
     /// What must not be published again.
-    pub suppressions: Arc<SuppressionService>,
-    pub(crate) network: NetworkHandle,
-    pub(crate) outbox_indexes: Mutex<BTreeMap<HubId, crate::log::outbox::OutboxIndex>>,
+    suppressions: Arc<SuppressionService>,
+    network: NetworkHandle,
+    outbox_indexes: Mutex<BTreeMap<HubId, crate::log::outbox::OutboxIndex>>,
     /// Blocks releases until the first roster is confirmed.
-    pub first_contact: FirstContactCheck,
+    first_contact: FirstContactCheck,
     /// Content detectors that run before the policy decision.
-    pub detectors: Detectors,
+    detectors: Detectors,
     /// Quality checks, and the hold windows that follow from them.
-    pub checks: QualityChecks,
+    checks: QualityChecks,
     /// Values that must not be blocked.
-    pub benign: Arc<BenignValueService>,
-    pub(crate) secrets: secrets::PublishSecrets,
+    benign: Arc<BenignValueService>,
+    secrets: secrets::PublishSecrets,
     /// Publishes on hold.
-    pub holds: HoldCoordinator,
+    holds: HoldCoordinator,
     /// `[publish] unread_text`.
-    pub unread_text: Option<crate::config::UnreadTextAction>,
+    unread_text: Option<crate::config::UnreadTextAction>,
     /// `[publish.retention]`.
-    pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
+    retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
-    pub(crate) under_way: ObjectLocks,
+    under_way: ObjectLocks,
     /// Notified when a supersession is journaled whose leaves are not all in the log yet.
-    pub(crate) superseding: Notify,
+    superseding: Notify,
     /// The supersessions that could not be journaled yet.
-    pub(crate) unjournaled: Mutex<BTreeMap<ObjectUuid, SupersededScope>>,
+    unjournaled: Mutex<BTreeMap<ObjectUuid, SupersededScope>>,
     /// Held from the comparison of an edition with the last one until its release.
-    pub(crate) editions: tokio::sync::Mutex<()>,
+    editions: tokio::sync::Mutex<()>,
     /// Caches and progress for propagating markings between STIX documents.
-    pub(crate) related: intake::related::PropagationState,
+    related: intake::related::PropagationState,
+}
+
+/// The services and settings that a [`Publisher`] is made of.
+pub(crate) struct PublisherParts {
+    pub(crate) me: HubId,
+    pub(crate) store: Arc<Store>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) log: Arc<LocalLog>,
+    pub(crate) policy: Arc<PolicyService>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) review: Arc<ReviewQueue>,
+    pub(crate) suppressions: Arc<SuppressionService>,
+    pub(crate) network: NetworkHandle,
+    pub(crate) first_contact: FirstContactCheck,
+    pub(crate) detectors: Detectors,
+    pub(crate) checks: QualityChecks,
+    pub(crate) benign: Arc<BenignValueService>,
+    pub(crate) secrets: secrets::PublishSecrets,
+    pub(crate) unread_text: Option<crate::config::UnreadTextAction>,
+    pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
 }
 
 impl Publisher {
+    /// Creates a publisher with no work in progress.
+    pub(crate) fn new(parts: PublisherParts) -> Self {
+        Self {
+            me: parts.me,
+            store: parts.store,
+            membership: parts.membership,
+            log: parts.log,
+            policy: parts.policy,
+            catalog: parts.catalog,
+            review: parts.review,
+            suppressions: parts.suppressions,
+            network: parts.network,
+            first_contact: parts.first_contact,
+            detectors: parts.detectors,
+            checks: parts.checks,
+            benign: parts.benign,
+            secrets: parts.secrets,
+            unread_text: parts.unread_text,
+            retention_classes: parts.retention_classes,
+
+            // Locks, signals and caches start empty.
+            holds: Default::default(),
+            outbox_indexes: Default::default(),
+            under_way: Default::default(),
+            superseding: Default::default(),
+            unjournaled: Default::default(),
+            editions: Default::default(),
+            related: Default::default(),
+        }
+    }
+
+    pub(crate) fn store(&self) -> &Arc<Store> {
+        &self.store
+    }
+
+    pub(crate) fn catalog(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
+    pub(crate) fn network(&self) -> &NetworkHandle {
+        &self.network
+    }
+
+    /// Blocks releases until the first roster is confirmed.
+    pub fn first_contact(&self) -> &FirstContactCheck {
+        &self.first_contact
+    }
+
+    pub(crate) fn object_locks(&self) -> &ObjectLocks {
+        &self.under_way
+    }
+
+    pub(crate) fn supersession_signal(&self) -> &Notify {
+        &self.superseding
+    }
+
     /// This hub.
     pub fn me(&self) -> HubId {
         self.me

@@ -43,7 +43,7 @@ pub struct RetentionService {
 
 impl RetentionService {
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
-        let follower = Follower::new(publisher.catalog.clone(), "retention");
+        let follower = Follower::new(publisher.catalog().clone(), "retention");
         Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
     }
 
@@ -62,8 +62,8 @@ impl RetentionService {
 
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
     fn pass(&self) -> Result<bool, ServiceError> {
-        let store = &self.publisher.store;
-        let now = self.publisher.log.now();
+        let store = self.publisher.store();
+        let now = self.publisher.log().now();
         let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
         self.schedule_reviewed(now)?;
 
@@ -91,12 +91,12 @@ impl RetentionService {
 
     /// The names of the due or malformed rows among the first `limit` of the schedule.
     fn load_due_rows(&self, now: UnixSeconds, limit: usize) -> Result<Vec<String>, StoreError> {
-        let names = self.publisher.store.cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
+        let names = self.publisher.store().cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
         Ok(names.filter(|name| parse(name).is_none_or(|(time, _)| time <= now)).collect())
     }
 
     fn schedule(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
-        self.publisher.store.cursors.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
+        self.publisher.store().cursors.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
     }
 
     fn schedule_record(&self, record: &ObjectRecord) -> Result<(), StoreError> {
@@ -120,9 +120,9 @@ impl RetentionService {
             return Ok(());
         }
 
-        for (_, case) in review::cases(&self.publisher.review)? {
+        for (_, case) in review::cases(self.publisher.review())? {
             if let ReviewQueueCase::Received(case) = case {
-                let records = self.publisher.store.catalog.object_records(&case.object.uuid)?;
+                let records = self.publisher.store().catalog.object_records(&case.object.uuid)?;
                 records.iter().try_for_each(|record| self.schedule_record(record))?;
             }
         }
@@ -140,7 +140,7 @@ impl RetentionService {
         let mut expired = Vec::new();
         let mut to_retry = BTreeSet::new();
         for uuid in objects {
-            let mut records = self.publisher.store.catalog.object_records(uuid)?;
+            let mut records = self.publisher.store().catalog.object_records(uuid)?;
             let includes_earlier = match self.end_own(uuid, now) {
                 Ok(includes_earlier) => includes_earlier,
                 Err(error) => {
@@ -152,7 +152,7 @@ impl RetentionService {
 
             // A record without a data key is destroyed already.
             records.retain(|record| {
-                let is_covered = includes_earlier && record.origin == self.publisher.me;
+                let is_covered = includes_earlier && record.origin == self.publisher.me();
                 record.data_key.is_some() && (is_covered || is_expired(record, now))
             });
             expired.extend(records);
@@ -177,17 +177,17 @@ impl RetentionService {
     /// withdrawals.
     fn end_own(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
         let publisher = &*self.publisher;
-        let current = publisher.catalog.current(uuid)?.live();
-        let Some(current) = current.filter(|record| record.origin == publisher.me && is_expired(record, now)) else {
+        let current = publisher.catalog().current(uuid)?.live();
+        let Some(current) = current.filter(|record| record.origin == publisher.me() && is_expired(record, now)) else {
             return Ok(false);
         };
 
         // An imported object is destroyed whole, like a received one. Its origin republishes the rest.
-        if publisher.catalog.is_imported(uuid)? {
+        if publisher.catalog().is_imported(uuid)? {
             return Ok(false);
         }
 
-        let Some(summary) = publisher.catalog.summary(&current)? else { return Ok(false) };
+        let Some(summary) = publisher.catalog().summary(&current)? else { return Ok(false) };
         let container_deadline = summary.classes.get(summary.container).and_then(|class| class.destroy_by);
         let is_wholly_expired = container_deadline.is_some_and(|time| time <= now);
         if !is_wholly_expired && !self.republish_unexpired_units(uuid, now)? {
@@ -197,7 +197,7 @@ impl RetentionService {
         let outlives_current = |record: &ObjectRecord| {
             record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
         };
-        if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives_current) {
+        if !own_versions(publisher.catalog(), uuid)?.iter().any(outlives_current) {
             return Ok(false);
         }
 

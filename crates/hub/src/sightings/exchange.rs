@@ -88,7 +88,7 @@ pub(super) fn tell(service: &SightingService, recent_audiences: &mut RecentAudie
     if due.is_empty() {
         return Ok(());
     }
-    service.publisher.first_contact.check(service.log.now())?;
+    service.publisher.first_contact().check(service.log.now())?;
     service.log.leaving.check()?;
 
     // Find the audience of each sighting, opening each event once.

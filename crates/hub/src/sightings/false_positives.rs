@@ -77,7 +77,7 @@ impl FalsePositive {
 impl SightingService {
     /// The values that are reported now.
     pub fn false_positives(&self) -> Result<FalsePositives, StoreError> {
-        Ok(FalsePositives { index: self.reported_values.index()?, key: self.publisher.suppressions.key.clone() })
+        Ok(FalsePositives { index: self.reported_values.index()?, key: self.publisher.suppressions().key.clone() })
     }
 
     /// The objects that may have a value whose reports differ between two times, hidden ones included. Never to be served.

@@ -100,7 +100,7 @@ impl SightingService {
                     origin: record.origin,
                     stored: record.stored,
                     marking: indicator.marking.clone(),
-                    digest: self.publisher.suppressions.key.value_digest(&value),
+                    digest: self.publisher.suppressions().key.value_digest(&value),
                     locator: self.catalog.locator(&value)?,
                 });
             }

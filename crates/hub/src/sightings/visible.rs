@@ -94,7 +94,7 @@ impl SightingService {
         seen: Vec<(Sighting, String)>,
     ) -> Result<Vec<ReportedSighting>, StoreError> {
         let Principal { account, organisation, .. } = *principal;
-        let erased = self.publisher.suppressions.values();
+        let erased = self.publisher.suppressions().values();
         let screened = |source: String| if erased.is_in(&source) { String::new() } else { source };
         let reported = seen.into_iter().map(|(sighting, source)| ReportedSighting {
             sighting,

@@ -59,7 +59,7 @@ impl SiteDeclarationService {
     /// Retracts the sites that contain a data subject's value. Returns the countries of the hubs that get the new version.
     pub(crate) fn erase(&self, needle: &SubjectValueMatcher) -> Result<BTreeSet<String>, ServiceError> {
         let recipients = self.change(|sites| Ok(sites.iter().filter(|site| !needle.is_in(site)).cloned().collect()))?;
-        let membership = self.publisher.membership.snapshot();
+        let membership = self.publisher.membership().snapshot();
         Ok(recipients.iter().filter_map(|id| membership.roster.hub(id)).map(|hub| hub.country.to_string()).collect())
     }
 
@@ -73,13 +73,13 @@ impl SiteDeclarationService {
         let publisher = &self.publisher;
         self.check_ready()?;
 
-        publisher.benign.reload_declarations()?;
-        let current = publisher.benign.own_declaration();
+        publisher.benign().reload_declarations()?;
+        let current = publisher.benign().own_declaration();
         let current_sites =
             current.iter().flat_map(|declaration| &declaration.sites).map(ToString::to_string).collect();
         let sites = Vec::from_iter(change(&current_sites)?);
 
-        let country = publisher.membership.snapshot().roster.hub(&publisher.me).ok_or(PublishError::NotListed)?.country;
+        let country = publisher.membership().snapshot().roster.hub(&publisher.me()).ok_or(PublishError::NotListed)?.country;
         let mut checker = SiteChecker::new(country);
         for site in &sites {
             if let Err(error) = checker.check(&Observable::read(site)) {
@@ -93,7 +93,7 @@ impl SiteDeclarationService {
             Some(current) => (current.record.object.uuid, current.record.object.version.0 + VERSION_STEP),
             None => (declaration::new_uuid(), 0),
         };
-        let version = lowest_version.max(publisher.log.now().0);
+        let version = lowest_version.max(publisher.log().now().0);
         self.release(ParsedObject { object: declaration::object(uuid, version, &sites), warnings: Vec::new() })
     }
 
@@ -101,18 +101,18 @@ impl SiteDeclarationService {
     fn resend(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.check_ready()?;
-        let Some(current) = self.publisher.benign.own_declaration() else { return Ok(()) };
+        let Some(current) = self.publisher.benign().own_declaration() else { return Ok(()) };
         let (parsed, _) = PublishedVersion::find(&self.publisher, &current.record.object.uuid)?.again()?;
         self.release(parsed).map(drop)
     }
 
     fn check_ready(&self) -> Result<(), ServiceError> {
-        let log = &self.publisher.log;
+        let log = self.publisher.log();
         // After a restore, the peers may still have a later version than this hub.
         if !log.writer.status().gate_open {
             return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
         }
-        self.publisher.first_contact.check(log.now())?;
+        self.publisher.first_contact().check(log.now())?;
         log.leaving.check()
     }
 
@@ -131,15 +131,15 @@ impl SiteDeclarationService {
             _ => {}
         }
 
-        self.publisher.benign.reload_declarations()?;
+        self.publisher.benign().reload_declarations()?;
         Ok(recipients)
     }
 
     /// Loads declarations as they arrive or are withdrawn.
     pub(crate) async fn follow(self: Arc<Self>) {
-        let mut changes = self.publisher.catalog.subscribe();
+        let mut changes = self.publisher.catalog().subscribe();
         loop {
-            if let Err(error) = block_in_place(|| self.publisher.benign.reload_declarations()) {
+            if let Err(error) = block_in_place(|| self.publisher.benign().reload_declarations()) {
                 tracing::warn!(%error, "cannot read the declared sites");
             }
             let _ = changes.changed().await;
@@ -154,8 +154,8 @@ impl SiteDeclarationService {
         loop {
             tokio::time::sleep(RESEND_PERIOD).await;
             let state = Some((
-                publisher.benign.own_declaration().map(|own| own.record.object.version),
-                publish::recipients(&publisher.membership.snapshot(), &publisher.me),
+                publisher.benign().own_declaration().map(|own| own.record.object.version),
+                publish::recipients(&publisher.membership().snapshot(), &publisher.me()),
                 publisher.release_rules(),
             ));
             if state != sent {

@@ -28,12 +28,12 @@ fn values(text: &str) -> Vec<String> {
 fn deliver(from: &HubServices, to: &HubServices) {
     // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
     (0..2).for_each(|_| replicate(from, to));
-    to.publisher.benign.reload().unwrap();
+    to.publisher.benign().reload().unwrap();
 }
 
 /// The subset of `values` that the hub treats as benign.
 fn guarded(hub: &HubServices, values: &str) -> String {
-    let guard = hub.publisher.benign.guard();
+    let guard = hub.publisher.benign().guard();
     Vec::from_iter(values.split_whitespace().filter(|value| guard.check(&Observable::read(value)).is_some())).join(" ")
 }
 
@@ -60,14 +60,14 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
     assert!(ee.sites.retract(&values("bank.example absent.example")).is_err());
     deliver(&ee, at);
     assert_eq!([guarded(at, PROBES), guarded(&ee, PROBES)], ["id.bank.example 203.0.113.9"; 2]);
-    let reason = at.publisher.benign.guard().check(&Observable::read("bank.example")).unwrap();
+    let reason = at.publisher.benign().guard().check(&Observable::read("bank.example")).unwrap();
     assert_eq!(reason.to_string(), "declared as a national site by ee.hub.example");
 
     ee.sites.retract(&values("bank.example")).unwrap();
     deliver(&ee, at);
     assert_eq!(guarded(at, PROBES), "203.0.113.9");
 
-    let uuid = ee.publisher.benign.own_declaration().unwrap().record.object.uuid;
+    let uuid = ee.publisher.benign().own_declaration().unwrap().record.object.uuid;
     let order = withdrawal::LocalWithdrawalRequest {
         uuid,
         class: Class::Error,
@@ -88,13 +88,13 @@ async fn a_refusal_outlasts_a_restart_and_other_forms_of_the_site() {
     let (hub, ee) = hubs().await;
     let terms = BenignEntryOptions { by: "a test".into(), reason: "not a bank".into(), lifetime_s: None };
     let refused = values("c2.bad.example 203.0.113.9");
-    hub.services.publisher.benign.refuse_sites(&ee.log.me, &refused, &terms).unwrap();
+    hub.services.publisher.benign().refuse_sites(&ee.log.me, &refused, &terms).unwrap();
     ee.sites.declare(&values("bank.example bad.example c2.bad.example a.c2.bad.example 203.0.113.0/24")).unwrap();
     deliver(&ee, &hub.services);
 
     let hub = hub.restart().await;
     let at = &hub.services;
-    let benign = &at.publisher.benign;
+    let benign = at.publisher.benign();
     assert_eq!(guarded(at, PROBES), "bank.example");
     benign.refuse_sites(&ee.log.me, &[], &terms).unwrap();
     assert_eq!(guarded(at, PROBES), "");
@@ -122,7 +122,7 @@ async fn an_inactive_hub_guards_nothing_and_a_reinstated_one_gets_what_it_missed
 
     set_blocked(at, &ee, true);
     assert_eq!(guarded(at, "bank.example"), "");
-    assert_eq!(at.publisher.benign.declared_sites()[0].status, DeclarationStatus::HubInactive);
+    assert_eq!(at.publisher.benign().declared_sites()[0].status, DeclarationStatus::HubInactive);
     set_blocked(at, &ee, false);
     assert_eq!(guarded(at, "bank.example"), "bank.example");
 }
@@ -134,7 +134,7 @@ async fn the_receiver_applies_the_rules_itself() {
     let receive = |object: CtiObject| {
         ee.sites.release(ParsedObject { object, warnings: Vec::new() }).unwrap();
         deliver(&ee, &hub.services);
-        let declared = hub.services.publisher.benign.declared_sites().remove(0);
+        let declared = hub.services.publisher.benign().declared_sites().remove(0);
         (declared.guarded, declared.invalid)
     };
     assert_eq!(receive(declaration::object(declaration::new_uuid(), 1, &sites)), (values("bank.example"), 7));
@@ -157,8 +157,8 @@ async fn an_uploaded_document_declares_nothing() {
     let as_declaration = PublishQuery { media_type: Some(SIGHTINGS_MEDIA_TYPE.into()), ..PublishQuery::default() };
     assert!(publisher.publish(None, document.to_string().into_bytes(), as_declaration).await.is_err());
     publisher.publish(None, document.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
-    publisher.benign.reload().unwrap();
-    assert!(publisher.benign.declared_sites().is_empty());
+    publisher.benign().reload().unwrap();
+    assert!(publisher.benign().declared_sites().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,12 +167,12 @@ async fn a_refusal_leaves_the_row_that_earlier_releases_read_unchanged() {
     let at = &hub.services;
     let row = |name: &str| at.log.store.cursors.cursor(name).unwrap().unwrap();
     let terms = BenignEntryOptions { by: "a test".into(), reason: "checked".into(), lifetime_s: None };
-    at.publisher.benign.add(&values("bank.example"), false, &terms).unwrap();
+    at.publisher.benign().add(&values("bank.example"), false, &terms).unwrap();
     let entries = row("benign/entries");
     let revision = row("benign/revision");
-    at.publisher.benign.refuse_sites(&at.log.me, &[], &terms).unwrap();
+    at.publisher.benign().refuse_sites(&at.log.me, &[], &terms).unwrap();
     assert_eq!(row("benign/entries"), entries);
     assert_ne!(row("benign/revision"), revision, "gateway processes must notice the refusal");
-    at.publisher.benign.accept_sites(&at.log.me, &[]).unwrap();
+    at.publisher.benign().accept_sites(&at.log.me, &[]).unwrap();
     assert_eq!(row("benign/entries-refused"), b"[]");
 }

@@ -37,7 +37,7 @@ pub(super) fn attach_journal(
 pub(super) fn reapply_restrictions(services: &HubServices) -> Result<Vec<String>, StartError> {
     let HubServices { log, publisher, withdrawals, subjects, lifecycle, .. } = services;
 
-    publisher.suppressions.load()?;
+    publisher.suppressions().load()?;
     erasures::apply(log)?;
     rebuild::at_start(lifecycle);
 

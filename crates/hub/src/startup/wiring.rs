@@ -32,7 +32,7 @@ use crate::log::urgency::UrgentWorkTracker;
 use crate::membership::first_contact::FirstContactCheck;
 use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
-use crate::publish::Publisher;
+use crate::publish::{Publisher, PublisherParts};
 use crate::publish::secrets::PublishSecrets;
 use crate::review::quality::QualityChecks;
 use crate::review::{GatewayDrafts, ReviewQueue};
@@ -81,8 +81,8 @@ pub(super) fn build_services(
     let log = build_local_log(config, credentials, manifest, &store, keys.clone(), clock, events)?;
     let publishing = PublisherDependencies { formats, detectors, checks, drafts };
     let publisher = build_publisher(config, &log, peers, &secret, publishing)?;
-    let catalog = publisher.catalog.clone();
-    let review = publisher.review.clone();
+    let catalog = publisher.catalog().clone();
+    let review = publisher.review().clone();
 
     let ledger = Arc::new(ErasureLedger::open(backend.fence(config), backend.lease().is_some())?);
     let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
@@ -104,7 +104,7 @@ pub(super) fn build_services(
         backend,
         store,
         log,
-        policy: publisher.policy.clone(),
+        policy: publisher.policy().clone(),
         catalog,
         review,
         sites,
@@ -179,7 +179,7 @@ fn build_publisher(
     let key = SuppressionKey::derive(secret.secret_bytes());
     let suppressions = SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir());
 
-    Ok(Arc::new(Publisher {
+    Ok(Arc::new(Publisher::new(PublisherParts {
         me,
         store: store.clone(),
         membership: log.membership.clone(),
@@ -196,14 +196,7 @@ fn build_publisher(
         unread_text: config.publish.unread_text,
         retention_classes: config.publish.retention.clone(),
         secrets: PublishSecrets::new(secret.secret_bytes()),
-        holds: Default::default(),
-        outbox_indexes: Default::default(),
-        under_way: Default::default(),
-        superseding: Notify::new(),
-        unjournaled: Default::default(),
-        editions: Default::default(),
-        related: Default::default(),
-    }))
+    })))
 }
 
 /// Builds the service that receives other hubs' objects. It shares the publisher's store, policy and catalog.
@@ -214,15 +207,15 @@ fn build_ingest(
     subjects: &DataSubjectService,
 ) -> Arc<IngestService> {
     Arc::new(IngestService {
-        me: publisher.me,
-        store: publisher.store.clone(),
-        membership: publisher.membership.clone(),
-        log: publisher.log.clone(),
-        policy: publisher.policy.clone(),
-        catalog: publisher.catalog.clone(),
-        review: publisher.review.clone(),
+        me: publisher.me(),
+        store: publisher.store().clone(),
+        membership: publisher.membership().clone(),
+        log: publisher.log().clone(),
+        policy: publisher.policy().clone(),
+        catalog: publisher.catalog().clone(),
+        review: publisher.review().clone(),
         relay_retention_s: u64::from(config.storage.relay_retention_days) * DAY_S,
-        suppressions: publisher.suppressions.clone(),
+        suppressions: publisher.suppressions().clone(),
         withdrawals: withdrawals.clone(),
         intake: subjects.intake.clone(),
         received: Default::default(),
@@ -237,13 +230,13 @@ fn build_replicator(
     notes: mpsc::Sender<SeenCheckpoint>,
 ) -> Arc<Replicator> {
     Arc::new(Replicator {
-        me: publisher.me,
-        store: publisher.store.clone(),
-        membership: publisher.membership.clone(),
-        log: publisher.log.clone(),
-        network: publisher.network.clone(),
-        first_contact: publisher.first_contact.clone(),
-        policy: publisher.policy.clone(),
+        me: publisher.me(),
+        store: publisher.store().clone(),
+        membership: publisher.membership().clone(),
+        log: publisher.log().clone(),
+        network: publisher.network().clone(),
+        first_contact: publisher.first_contact().clone(),
+        policy: publisher.policy().clone(),
         ingest: ingest.clone(),
         withdrawals: ingest.withdrawals.clone(),
         notes,
@@ -257,12 +250,12 @@ fn build_lifecycle(
     keys: Arc<dyn KeyStore>,
 ) -> Arc<LifecycleService> {
     Arc::new(LifecycleService {
-        me: publisher.me,
-        store: publisher.store.clone(),
-        membership: publisher.membership.clone(),
-        log: publisher.log.clone(),
+        me: publisher.me(),
+        store: publisher.store().clone(),
+        membership: publisher.membership().clone(),
+        log: publisher.log().clone(),
         keys,
-        network: publisher.network.clone(),
+        network: publisher.network().clone(),
         publisher: publisher.clone(),
         sync: sync.clone(),
         renewal: Default::default(),

@@ -133,7 +133,7 @@ fn open_log(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> 
     let is_first = lifecycle.store.publish_state(&key)?.is_none();
     lifecycle.log.writer.append(leaves?, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "log opened")));
     if is_first {
-        lifecycle.publisher.policy.log_begins();
+        lifecycle.publisher.policy().log_begins();
     }
     Ok(())
 }
@@ -167,7 +167,7 @@ fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogMani
         }));
     }
 
-    if let Some(engine) = lifecycle.publisher.policy.initial_engine() {
+    if let Some(engine) = lifecycle.publisher.policy().initial_engine() {
         shares.push(PublicShare::Policy(policy::share(&engine)));
     }
 

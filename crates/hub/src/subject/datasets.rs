@@ -23,12 +23,12 @@ impl DataSubjectService {
     /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
     /// attached, before they run.
     pub fn erase_restored_items(&self) -> Result<(), ServiceError> {
-        let store = &self.publisher.store;
+        let store = self.publisher.store();
         if store.cursors.cursor(RESTORED_VALUES)?.is_none() {
             return Ok(());
         }
 
-        self.search_items(&self.publisher.suppressions.erased_values(), &mut |item| Ok(!self.is_held(&item)?))?;
+        self.search_items(&self.publisher.suppressions().erased_values(), &mut |item| Ok(!self.is_held(&item)?))?;
         store.keys.purge_deleted_rows()?;
         Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
     }
@@ -51,7 +51,7 @@ impl DataSubjectService {
         {
             let rows = self.rows_with(key, needle)?;
             if !rows.is_empty() && visit(SubjectDataItem::new("entries of", name, None))? {
-                self.publisher.store.cursors.change_cursors(rows.into_iter().map(|row| (row, None)))?;
+                self.publisher.store().cursors.change_cursors(rows.into_iter().map(|row| (row, None)))?;
             }
         }
         Ok(())
@@ -80,7 +80,7 @@ impl DataSubjectService {
     }
 
     fn features(&self) -> impl Iterator<Item = &(dyn GatewayData + 'static)> {
-        let benign: &(dyn GatewayData + 'static) = &*self.publisher.benign;
+        let benign: &(dyn GatewayData + 'static) = &**self.publisher.benign();
         self.gateways.iter().map(|gateway| &**gateway).chain([benign])
     }
 
@@ -90,7 +90,7 @@ impl DataSubjectService {
         for prefix in [prefix.to_owned(), format!("private/{prefix}")] {
             let mut next = Some(String::new());
             while let Some(from) = next {
-                let rows = self.publisher.store.cursors.cursors_from(&prefix, &from, PAGE + 1)?;
+                let rows = self.publisher.store().cursors.cursors_from(&prefix, &from, PAGE + 1)?;
                 next = rows.get(PAGE).map(|(name, _)| name.clone());
 
                 let hits =

@@ -22,14 +22,14 @@ const CHANGES_PAGE: usize = 1_024;
 
 impl DataSubjectService {
     pub(crate) async fn enforce(self: Arc<Self>) {
-        let arrivals = Follower::new(self.publisher.catalog.clone(), "erased-values");
+        let arrivals = Follower::new(self.publisher.catalog().clone(), "erased-values");
         let erase_arrivals = arrivals.changes(|changes| self.erase_arrivals(changes));
         tokio::join!(self.follow_ledger(), erase_arrivals, self.follow_refusals());
     }
 
     /// Erases listed versions that arrive again, or whose legal hold has ended.
     async fn follow_ledger(&self) {
-        let mut changed = self.publisher.catalog.subscribe();
+        let mut changed = self.publisher.catalog().subscribe();
         loop {
             let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
             cresset_tasks::block_in_place(|| self.apply_ledger());
@@ -42,8 +42,8 @@ impl DataSubjectService {
         let key = self.search_key(value);
         let Some(after) = self.searches.get(&key) else { return Ok(()) };
 
-        let end = self.publisher.catalog.head()?;
-        for page in self.publisher.catalog.feed(after, CHANGES_PAGE) {
+        let end = self.publisher.catalog().head()?;
+        for page in self.publisher.catalog().feed(after, CHANGES_PAGE) {
             let page = page?;
             self.erase_arrivals(&page.items)?;
             if page.next >= end {
@@ -57,7 +57,7 @@ impl DataSubjectService {
 
     /// Erases listed values from objects that were admitted before the listing, such as those restored from a backup.
     fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
-        let needle = self.publisher.suppressions.erased_values();
+        let needle = self.publisher.suppressions().erased_values();
         if needle.is_empty() {
             return Ok(());
         }
@@ -71,7 +71,7 @@ impl DataSubjectService {
             }
 
             if is_redacted_here(record) {
-                let copies = self.publisher.store.catalog.object_records(&record.object.uuid)?;
+                let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
                 for copy in copies.iter().filter(|copy| copy.object.version == record.object.version) {
                     self.yield_to_fuller_copy(copy)?;
                 }
@@ -85,13 +85,13 @@ impl DataSubjectService {
             if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_outdated()) {
                 tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");
             }
-            let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions.outdated.notified()).await;
+            let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions().outdated.notified()).await;
         }
     }
 
     /// Withdraws the served versions of objects whose next version is stricter, but was rejected for suppressed content.
     fn withdraw_outdated(&self) -> Result<(), ServiceError> {
-        let store = &self.publisher.store;
+        let store = self.publisher.store();
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
                 let reason = "a later version has a stricter marking, and cannot be published";

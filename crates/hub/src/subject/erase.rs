@@ -48,7 +48,7 @@ impl DataSubjectService {
         if !is_correction {
             // Suppress the value first, so that its source cannot send it again during the erasure.
             let _intake = self.intake.lock();
-            self.publisher.suppressions.suppress_value(&request.value, true)?;
+            self.publisher.suppressions().suppress_value(&request.value, true)?;
         }
 
         let mut report = ErasureReport::default();
@@ -61,7 +61,7 @@ impl DataSubjectService {
             self.erase_arrivals_since_search(&request.value)?;
         } else if report.objects.iter().any(|object| object.withdrawn) {
             // A wrong value is suppressed only once a correction has succeeded.
-            self.publisher.suppressions.suppress_value(&request.value, false)?;
+            self.publisher.suppressions().suppress_value(&request.value, false)?;
         }
         Ok(report)
     }
@@ -93,14 +93,14 @@ impl DataSubjectService {
         })?;
 
         // Deleted rows would otherwise stay in the database's files.
-        self.publisher.store.keys.purge_deleted_rows()?;
+        self.publisher.store().keys.purge_deleted_rows()?;
         Ok(())
     }
 
     /// Lets an erased or corrected value be published and received again.
     pub fn allow(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
         check_reason(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
-        match self.publisher.suppressions.allow_value(&request.value)? {
+        match self.publisher.suppressions().allow_value(&request.value)? {
             true => Ok(()),
             false => Err(ServiceError::not_found_text("this value was not erased or corrected here")
                 .hint("give all of it, as it was given to `cresset subject erase`")),
@@ -123,7 +123,7 @@ impl DataSubjectService {
         let hits = self.hits(uuid, needle, &mut 0)?;
         let is_served = self.is_served(uuid, &hits)?;
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
-            hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me);
+            hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());
 
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
             // Republish before withdrawing, so that the rest is never lost and no MISP server permanently deletes the event in
@@ -161,9 +161,9 @@ impl DataSubjectService {
         last: ObjectVersion,
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
-        let mut copies = self.publisher.store.catalog.object_records(uuid)?;
+        let mut copies = self.publisher.store().catalog.object_records(uuid)?;
         copies
-            .retain(|copy| copy.origin == self.publisher.me && copy.object.version <= last && copy.data_key.is_some());
+            .retain(|copy| copy.origin == self.publisher.me() && copy.object.version <= last && copy.data_key.is_some());
         for copy in &copies {
             self.withdrawals.hide(copy)?;
         }
@@ -196,7 +196,7 @@ impl DataSubjectService {
     /// The last version that may have a value which `found_in` has. Versions whose content is lost cannot be searched, so those that
     /// follow it directly count too: other hubs still hold them.
     fn last_possible_holder(&self, uuid: &ObjectUuid, found_in: ObjectVersion) -> Result<ObjectVersion, ServiceError> {
-        let versions = self.publisher.catalog.versions(uuid)?;
+        let versions = self.publisher.catalog().versions(uuid)?;
         let later = versions.iter().skip_while(|record| record.object.version <= found_in);
         let last_lost = later.take_while(|record| record.is_content_lost()).last();
         Ok(last_lost.map_or(found_in, |record| record.object.version))
@@ -205,7 +205,7 @@ impl DataSubjectService {
     /// Whether the rest of an object is published as this hub's site declaration, which cannot be made from a document.
     pub(super) fn redeclares_sites(&self, uuid: &ObjectUuid, rest: &RemainderAction) -> bool {
         matches!(rest, RemainderAction::Republish)
-            && self.publisher.benign.own_declaration().is_some_and(|own| own.record.object.uuid == *uuid)
+            && self.publisher.benign().own_declaration().is_some_and(|own| own.record.object.uuid == *uuid)
     }
 
     /// Publishes the next version of an own object, if one is asked for, and records it in `erased`.
@@ -219,7 +219,7 @@ impl DataSubjectService {
     ) -> Result<(), ServiceError> {
         if self.redeclares_sites(uuid, rest) {
             erased.shared_with = self.sites.erase(needle)?;
-            let declaration = self.publisher.benign.own_declaration();
+            let declaration = self.publisher.benign().own_declaration();
             erased.republished = declaration.map(|own| (uuid.hyphenated(), own.record.object.version.0));
         } else if let Some(revised) = self.revise(uuid, needle, rest)? {
             erased.note_rest(revised.publish(&self.publisher, Some(user))?);
@@ -258,13 +258,13 @@ impl DataSubjectService {
         method: ErasureMethod<'_>,
     ) -> Result<RevisedDocument, ServiceError> {
         let publisher = &*self.publisher;
-        if publisher.catalog.is_imported(uuid)? {
+        if publisher.catalog().is_imported(uuid)? {
             return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
         }
 
         let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
         let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
-        let schema = publisher.catalog.formats.schema(&view.share().media_type);
+        let schema = publisher.catalog().formats.schema(&view.share().media_type);
         let eraser = ValueEraser::new(schema, view.units(), needle, method);
         // The view may be large, and the revision loads the object again.
         drop(view);

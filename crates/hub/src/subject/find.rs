@@ -43,7 +43,7 @@ impl DataSubjectService {
     /// the caller continues there. The last step also searches everything that is not an object.
     pub fn find(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
-        let store = &self.publisher.store;
+        let store = self.publisher.store();
         let started = Instant::now();
         request.rest.check(&needle)?;
 
@@ -52,7 +52,7 @@ impl DataSubjectService {
             Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
             None => {
                 // An erasure that follows also has to cover what arrives from now on.
-                self.searches.insert(self.search_key(&request.value), self.publisher.catalog.head()?);
+                self.searches.insert(self.search_key(&request.value), self.publisher.catalog().head()?);
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
                 ObjectUuid([0; 16])
             }
@@ -110,14 +110,14 @@ impl DataSubjectService {
         unreadable: &mut u64,
     ) -> Result<Vec<MatchingVersion>, ServiceError> {
         let mut hits = Vec::new();
-        for record in self.publisher.store.catalog.object_records(uuid)? {
+        for record in self.publisher.store().catalog.object_records(uuid)? {
             let is_destroyed = record.data_key.is_none();
             // Internal formats hold no personal data, but could match a short value by chance.
-            if is_destroyed || self.publisher.catalog.formats.category(&record.format) == FormatCategory::Internal {
+            if is_destroyed || self.publisher.catalog().formats.category(&record.format) == FormatCategory::Internal {
                 continue;
             }
 
-            let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
+            let Some(view) = self.publisher.catalog().open_if_readable(&record.object)? else {
                 *unreadable += 1;
                 continue;
             };
@@ -139,7 +139,7 @@ impl DataSubjectService {
     }
 
     pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[MatchingVersion]) -> Result<bool, ServiceError> {
-        let current = self.publisher.catalog.current(uuid)?.live();
+        let current = self.publisher.catalog().current(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }
 
@@ -152,16 +152,16 @@ impl DataSubjectService {
         rest: &RemainderAction,
     ) -> Result<Option<SubjectObjectMatch>, ServiceError> {
         let publisher = &*self.publisher;
-        let own_hits: Vec<_> = hits.iter().filter(|hit| hit.record.origin == publisher.me).collect();
+        let own_hits: Vec<_> = hits.iter().filter(|hit| hit.record.origin == publisher.me()).collect();
         let Some(MatchingVersion { record, .. }) = own_hits.first().copied().or(hits.first()) else { return Ok(None) };
         let uuid = record.object.uuid;
-        let snapshot = publisher.membership.snapshot();
+        let snapshot = publisher.membership().snapshot();
 
         let mut found = SubjectObjectMatch {
             uuid: uuid.hyphenated(),
             format: record.format.clone(),
             origin: format_hub_name(&snapshot, &record.origin),
-            own: record.origin == publisher.me,
+            own: record.origin == publisher.me(),
             versions: hits.iter().map(|hit| hit.record.object.version.0).collect(),
             served: self.is_served(&uuid, hits)?,
             places: hits.iter().flat_map(|hit| hit.places.iter().cloned()).collect(),
@@ -197,7 +197,7 @@ impl DataSubjectService {
     ) -> Result<BTreeSet<HubId>, ServiceError> {
         let publisher = &*self.publisher;
         // For an import, the log and the stored copy number the units differently, so they cannot be matched.
-        let is_imported = !own_hits.is_empty() && publisher.catalog.is_imported(uuid)?;
+        let is_imported = !own_hits.is_empty() && publisher.catalog().is_imported(uuid)?;
 
         let mut hubs = BTreeSet::new();
         for hit in own_hits {
@@ -226,7 +226,7 @@ impl DataSubjectService {
         let Some(hit) = hits.iter().rfind(|hit| hit.record.standing == ObjectStatus::Admitted) else {
             return Ok(false);
         };
-        let Some(view) = self.publisher.catalog.open_if_readable(&hit.record.object)? else { return Ok(false) };
+        let Some(view) = self.publisher.catalog().open_if_readable(&hit.record.object)? else { return Ok(false) };
         Ok(self.redacted(&hit.record, &view, needle)?.is_some())
     }
 
@@ -239,7 +239,7 @@ impl DataSubjectService {
 
         let mut next = Some(0);
         while let Some(from) = next {
-            let entries = self.publisher.store.policies.accesses(from, ACCESS_PAGE)?;
+            let entries = self.publisher.store().policies.accesses(from, ACCESS_PAGE)?;
             next = entries.last().map(|(number, _)| number + 1);
 
             let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());

@@ -34,7 +34,7 @@ impl DataSubjectService {
 
     /// Keeps a copy that was erased here from hiding a fuller view of its version, which may arrive at any later time.
     pub(super) fn yield_to_fuller_copy(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
-        let store = &self.publisher.store;
+        let store = self.publisher.store();
         let ObjectRef { log, index, .. } = record.object;
         let is_emptied = record.standing == ObjectStatus::Withdrawn && record.data_key.is_none();
         if is_emptied && !is_withdrawn(store, &log, index)? && self.has_fuller_copy(record)? {
@@ -46,7 +46,7 @@ impl DataSubjectService {
     /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
     fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let load_record = || {
-            let records = self.publisher.store.catalog.object_records(&object.uuid)?;
+            let records = self.publisher.store().catalog.object_records(&object.uuid)?;
             Ok::<_, ServiceError>(records.into_iter().find(|record| record.object == *object))
         };
 
@@ -57,7 +57,7 @@ impl DataSubjectService {
         }
 
         let outcome =
-            self.erase_copy(object, &self.publisher.suppressions.erased_values(), ErasureTrigger::Automatic)?;
+            self.erase_copy(object, &self.publisher.suppressions().erased_values(), ErasureTrigger::Automatic)?;
         Ok(match (outcome, load_record()?) {
             (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
             // The hub no longer knows the value, or never did: releases before the suppression list kept nothing of it.

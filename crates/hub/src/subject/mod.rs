@@ -86,7 +86,7 @@ impl DataSubjectService {
     }
 
     fn search_key(&self, value: &str) -> u64 {
-        self.publisher.suppressions.key.digest("search", value.as_bytes())
+        self.publisher.suppressions().key.digest("search", value.as_bytes())
     }
 
     /// Visits everything but stored objects.

@@ -36,7 +36,7 @@ fn search_held_publishes(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = &*publisher.store;
+    let store = &*publisher.store();
     for (number, held) in queue::list(publisher)? {
         if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
             continue;
@@ -69,8 +69,8 @@ fn search_review_cases(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = &*publisher.store;
-    for (number, case) in review::cases(&publisher.review)? {
+    let store = &*publisher.store();
+    for (number, case) in review::cases(publisher.review())? {
         // Other hubs' objects under review are stored like any object, so the main search covers them.
         let ReviewQueueCase::Own(case) = case else { continue };
         let document =
@@ -80,7 +80,7 @@ fn search_review_cases(
         }
 
         // If the version is already stored, the erasure request decides whether its remainder is republished.
-        let versions = own_versions(&publisher.catalog, &case.uuid)?;
+        let versions = own_versions(publisher.catalog(), &case.uuid)?;
         let is_stored = versions.iter().any(|record| record.object.version >= case.version);
         let rest = match document {
             Some(document) if !is_stored => rest_of(publisher, case.order.media_type.as_deref(), &document, needle),
@@ -103,7 +103,7 @@ fn search_sightings(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = &*publisher.store;
+    let store = &*publisher.store();
     for event in store.sightings.sighted_events()? {
         for reported in sightings::of_event(store, &event)? {
             let is_found =

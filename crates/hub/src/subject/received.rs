@@ -50,7 +50,7 @@ impl DataSubjectService {
         trigger: ErasureTrigger,
     ) -> Result<Option<CopyErasureOutcome>, ServiceError> {
         let mut is_unfinished = self.ledger.erasing.lock();
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         self.finish_interrupted(&mut is_unfinished)?;
 
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
@@ -84,7 +84,7 @@ impl DataSubjectService {
         self.ledger.add(record.object).map_err(ServiceError::internal)?;
         // As `Withdrawn` it would hide the fuller copy, which loses the value by itself.
         record.standing = ObjectStatus::Dropped;
-        self.publisher.store.objects.set_status(&record.object, record.standing)?;
+        self.publisher.store().objects.set_status(&record.object, record.standing)?;
 
         Ok(match self.destroy_copy(&record)? {
             DestructionOutcome::Destroyed => CopyErasureOutcome::Replaced,
@@ -94,7 +94,7 @@ impl DataSubjectService {
 
     /// Whether another admitted view of the same version has more than this one, or has kept a rest after an erasure.
     pub(super) fn has_fuller_copy(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
-        let copies = self.publisher.store.catalog.object_records(&record.object.uuid)?;
+        let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
         Ok(copies.iter().any(|other| {
             other.object != record.object
                 && other.object.version == record.object.version
@@ -106,7 +106,7 @@ impl DataSubjectService {
     /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.
     pub(super) fn finish_interrupted(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
         if *is_unfinished {
-            let store = &self.publisher.store;
+            let store = self.publisher.store();
             match store.cursors.stashed(REST)?.and_then(|stashed| read_rest(&stashed)) {
                 Some((record, rest)) => drop(self.replace_copy(&record, &rest)?),
                 None => store.cursors.discard_stashed(REST)?,
@@ -120,13 +120,13 @@ impl DataSubjectService {
         // The title and observables may contain the value. They are derived again later.
         let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
         let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
-        self.publisher.store.cursors.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
+        self.publisher.store().cursors.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
     }
 
     /// Destroys a copy, stores its redacted version, and empties the stash. Safe to repeat after any of these steps.
     fn replace_copy(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<CopyErasureOutcome, ServiceError> {
-        let store = &self.publisher.store;
-        let copy = rest.to_object(&self.publisher.catalog, record)?;
+        let store = self.publisher.store();
+        let copy = rest.to_object(self.publisher.catalog(), record)?;
         let destruction = match store.objects.object(&record.object)? {
             Some(stored) => self.destroy_copy(&stored)?,
             None => DestructionOutcome::Destroyed,
@@ -152,7 +152,7 @@ impl DataSubjectService {
         view: &VerifiedView,
         needle: &SubjectValueMatcher,
     ) -> Result<Option<RedactedView>, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let uuid = &record.object.uuid;
         if record.standing != ObjectStatus::Admitted
             || self.withdrawals.legal_hold(uuid)?.is_some()

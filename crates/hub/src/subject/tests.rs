@@ -524,9 +524,9 @@ async fn benign_entries_are_erased_and_again_after_a_restore() {
     const MAILBOX: &str = "kim.sample@post.example";
     let hub = TestHub::start(|_| ()).await;
     let terms = BenignEntryOptions { by: "user 1".into(), reason: format!("asked by {MAILBOX}"), lifetime_s: None };
-    hub.services.publisher.benign.add(&[MAILBOX.into(), "kept.example".into()], false, &terms).unwrap();
+    hub.services.publisher.benign().add(&[MAILBOX.into(), "kept.example".into()], false, &terms).unwrap();
     let entries = |hub: &TestHub| {
-        Vec::from_iter(hub.services.publisher.benign.entries().iter().map(|it| format!("{} {}", it.value, it.reason)))
+        Vec::from_iter(hub.services.publisher.benign().entries().iter().map(|it| format!("{} {}", it.value, it.reason)))
     };
     let cursors = &hub.services.log.store.cursors;
     let backup = cursors.cursor("benign/entries").unwrap().unwrap();
@@ -568,8 +568,8 @@ async fn erasing_a_declared_site_keeps_the_other_sites() {
     let guarded_at_peer = || {
         // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
         (0..2).for_each(|_| replicate(&owner, &hub.services));
-        hub.services.publisher.benign.reload().unwrap();
-        hub.services.publisher.benign.declared_sites().remove(0).guarded
+        hub.services.publisher.benign().reload().unwrap();
+        hub.services.publisher.benign().declared_sites().remove(0).guarded
     };
     owner.sites.declare(&["bank.example".into(), SITE.into()]).unwrap();
     assert_eq!(guarded_at_peer(), ["bank.example", SITE]);

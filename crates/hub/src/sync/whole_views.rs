@@ -14,14 +14,14 @@ use crate::withdrawal;
 
 /// Serves other hubs for as long as the node runs.
 pub(crate) async fn serve(publisher: Arc<Publisher>) {
-    publisher.network.serve_views(publisher.clone()).await;
+    publisher.network().serve_views(publisher.clone()).await;
 }
 
 impl ViewHandler for Publisher {
     fn whole_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestRejection> {
         // A restored disk may hold objects that were withdrawn since.
-        let may_send = self.log.writer.status().gate_open && self.log.may_deliver();
-        if owns(&self.log, self.me, &request.log) && !may_send {
+        let may_send = self.log().writer.status().gate_open && self.log().may_deliver();
+        if owns(self.log(), self.me(), &request.log) && !may_send {
             return Err(RequestRejection::Busy);
         }
 

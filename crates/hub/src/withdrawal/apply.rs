@@ -80,7 +80,7 @@ impl Withdrawals {
         recent.save(&counter_name, &mut update);
         self.store.update(update)?;
 
-        self.publisher.suppressions.notice_pending();
+        self.publisher.suppressions().notice_pending();
         self.due.notify_one();
         self.cascading.notify_one();
         self.revision.fetch_add(1, Ordering::SeqCst);
@@ -157,7 +157,7 @@ impl Withdrawals {
         }
 
         let Some(copy) = copy else { return Ok(None) };
-        Ok(self.publisher.catalog.import(&copy.uuid)?.map(|import| import.partner))
+        Ok(self.publisher.catalog().import(&copy.uuid)?.map(|import| import.partner))
     }
 
     fn stop_serving(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {

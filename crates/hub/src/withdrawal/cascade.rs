@@ -47,7 +47,7 @@ const INPUT_UNSHARED: &str = "an input is no longer shared with this hub";
 
 /// Withdraws derived objects for as long as the node runs.
 pub async fn withdraw_derived(service: Arc<Withdrawals>) {
-    let mut changes = service.publisher.catalog.subscribe();
+    let mut changes = service.publisher.catalog().subscribe();
     loop {
         match cresset_tasks::block_in_place(|| service.cascade()) {
             Ok(true) => tokio::task::yield_now().await,
@@ -125,7 +125,7 @@ impl Withdrawals {
 
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
     fn examine_stored(&self) -> Result<bool, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
 
         // Once, start from the beginning, to discover the inputs of what earlier releases stored.
@@ -264,7 +264,7 @@ impl Withdrawals {
         dependents: impl IntoIterator<Item = Dependent>,
         input_versions: &RangeInclusive<ObjectVersion>,
     ) -> Result<(), ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let now = self.log.now();
 
         // Many objects may share an input, whose versions are then compared only once.
@@ -303,7 +303,7 @@ impl Withdrawals {
             return Ok(Some(Class::SourceProtection));
         }
 
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let now = self.log.now();
         if !raised.restrict(catalog, &dependent.record, now)? {
             return Ok(None);
@@ -320,7 +320,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        let versions = self.publisher.catalog.versions(&source.uuid)?;
+        let versions = self.publisher.catalog().versions(&source.uuid)?;
         let had_content = versions.iter().any(|copy| copy.object.version == source.version && copy.units > 1);
         Ok(had_content && versions.last().is_some_and(|newest| newest.units == 1))
     }
@@ -345,7 +345,7 @@ impl Withdrawals {
         }
 
         // A version that this hub keeps was withdrawn from some hubs only, and the author's may not be among them.
-        let versions = own_versions(&self.publisher.catalog, &source.uuid)?;
+        let versions = own_versions(self.publisher.catalog(), &source.uuid)?;
         let is_kept =
             versions.iter().any(|own| own.object.version == source.version && own.standing == ObjectStatus::Own);
         Ok(if is_kept { None } else { class })
@@ -357,7 +357,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let current = catalog.current(&dependent.source.uuid)?.live();
         let Some(later) = current.filter(|copy| copy.object.version > dependent.source.version) else {
             return Ok(false);

@@ -50,7 +50,7 @@ impl Withdrawals {
 
         for ((uuid, class), versions) in by_object {
             let Some((newest, withdrawal)) = versions.values().next_back() else { continue };
-            let served_version = self.publisher.catalog.current(&uuid)?.live().map(|copy| copy.object.version);
+            let served_version = self.publisher.catalog().current(&uuid)?.live().map(|copy| copy.object.version);
 
             for copy in self.store.catalog.object_records(&uuid)? {
                 let ObjectRef { version, log, index, .. } = copy.object;
@@ -70,7 +70,7 @@ impl Withdrawals {
     /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.
     pub(super) fn serves_up_to(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
         let Some(viewed) = self.version_of_view(log, index)? else { return Ok(false) };
-        let Some(served) = self.publisher.catalog.current(&viewed.uuid)?.live() else { return Ok(false) };
+        let Some(served) = self.publisher.catalog().current(&viewed.uuid)?.live() else { return Ok(false) };
 
         let is_later_release = served.object.log != *log || served.object.index > index;
         let has_returned = viewed.may_return && is_later_release && served.object.version == viewed.version;

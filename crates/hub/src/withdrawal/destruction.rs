@@ -111,7 +111,7 @@ impl Withdrawals {
         unheld: UnheldCopies,
     ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         // The suppression list is computed from the content, so it has to be complete before the content goes.
-        self.publisher.suppressions.catch_up()?;
+        self.publisher.suppressions().catch_up()?;
         let _destroying = self.destroying.lock();
         let now = self.log.now();
 
@@ -190,7 +190,7 @@ impl Withdrawals {
         let mut envelopes = Vec::new();
         let mut targets = Vec::new();
         for record in copies {
-            let views = self.publisher.catalog.views_of(record)?;
+            let views = self.publisher.catalog().views_of(record)?;
             envelopes.extend(views.iter().filter_map(|view| view.envelope));
 
             // An ERASE leaf is public, and must not reveal a direct delivery.

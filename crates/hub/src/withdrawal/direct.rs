@@ -33,7 +33,7 @@ pub(super) fn target(store: &Store, binding: &Binding) -> Result<Option<(LogId, 
 impl Withdrawals {
     /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
     pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
         let follower = Follower::with_key(catalog.clone(), FEED);
         let after = follower.position()?.unwrap_or(Cursor::START);

@@ -18,7 +18,7 @@ const BATCH_MIN: usize = 4;
 impl Withdrawals {
     /// The current edition of each feed, with the hub that publishes it.
     pub fn feeds(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
-        Ok(self.publisher.catalog.feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
+        Ok(self.publisher.catalog().feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
     }
 
     /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.
@@ -27,7 +27,7 @@ impl Withdrawals {
         feed: &ObjectUuid,
         before: ObjectVersion,
     ) -> Result<Vec<ObjectRecord>, StoreError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let Some(last) = catalog.last_pruned(feed)? else { return Ok(Vec::new()) };
 
         let mut pruned = Vec::new();
@@ -73,7 +73,7 @@ impl Withdrawals {
         if outdated.len() >= BATCH_MIN
             && let Some(last) = outdated.last()
         {
-            self.publisher.catalog.note_pruned(feed, last.object.version)?;
+            self.publisher.catalog().note_pruned(feed, last.object.version)?;
             self.destroy(&outdated, EraseCause::Retention)?;
         }
         Ok(())
@@ -81,7 +81,7 @@ impl Withdrawals {
 
     /// The copies of a feed's editions that are neither lost nor withdrawn, oldest first.
     fn load_edition_copies(&self, feed: &ObjectUuid) -> Result<Vec<ObjectRecord>, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let mut copies = Vec::new();
         for record in self.store.catalog.object_records(feed)? {
             if record.is_content_lost() {

@@ -26,7 +26,7 @@ const fn allows_reimport(class: Class) -> bool {
 impl Withdrawals {
     /// Whether a withdrawn object is an import whose last withdrawal is not known to have been requested locally.
     pub(crate) fn is_withdrawn_by_partner(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(self.publisher.catalog.is_imported(uuid)?
+        Ok(self.publisher.catalog().is_imported(uuid)?
             && self.recall(uuid)?.is_none_or(|recall| recall.by.is_empty() || recall.by == BY_TRANSFER))
     }
 
@@ -50,9 +50,9 @@ impl Withdrawals {
         version: ObjectVersion,
         recipients: &BTreeSet<HubId>,
     ) -> Result<(), ServiceError> {
-        let mut earlier = own_versions(&self.publisher.catalog, uuid)?;
+        let mut earlier = own_versions(self.publisher.catalog(), uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        let mut views = self.publisher.catalog.views_of_all(&earlier)?;
+        let mut views = self.publisher.catalog().views_of_all(&earlier)?;
         views.retain(|view| !view.hubs.is_subset(recipients));
         if views.is_empty() {
             return Ok(());

@@ -92,8 +92,8 @@ pub struct Withdrawals {
 impl Withdrawals {
     pub(crate) fn new(publisher: Arc<Publisher>, review: Arc<ReviewQueue>, destroy_after_s: u64) -> Self {
         Self {
-            log: publisher.log.clone(),
-            store: publisher.store.clone(),
+            log: publisher.log().clone(),
+            store: publisher.store().clone(),
             publisher,
             review,
             destroy_after_s,

@@ -145,18 +145,18 @@ impl Withdrawals {
 
     /// The hubs that received any version of a local object.
     pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
-        let versions = own_versions(&self.publisher.catalog, uuid)?;
-        Ok(self.publisher.catalog.views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
+        let versions = own_versions(self.publisher.catalog(), uuid)?;
+        Ok(self.publisher.catalog().views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
     }
 
     /// What [`Self::withdraw`] would cover. Changes nothing.
     pub fn preview(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        let records = self.publisher.catalog.own_copies(uuid)?;
+        let records = self.publisher.catalog().own_copies(uuid)?;
         if records.is_empty() {
             return Err(self.not_withdrawable(uuid)?);
         }
 
-        let views = self.publisher.catalog.views_of_all(&records)?;
+        let views = self.publisher.catalog().views_of_all(&records)?;
         Ok(LocalWithdrawalOutcome::from_scope(&records, views))
     }
 
@@ -193,14 +193,14 @@ impl Withdrawals {
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
-        let _object_lock = self.publisher.under_way.enter([request.uuid].into());
+        let _object_lock = self.publisher.object_locks().enter([request.uuid].into());
         let copies = self.own_copies_up_to(&request.uuid, last)?;
-        if self.publisher.catalog.is_imported(&request.uuid)? {
+        if self.publisher.catalog().is_imported(&request.uuid)? {
             self.record_reimport_rule(&copies, reimport)?;
         }
 
         // Log the withdrawal of every view, hide the local copies, and start to collect receipts.
-        let views = self.publisher.catalog.views_of_all(&copies)?;
+        let views = self.publisher.catalog().views_of_all(&copies)?;
         let logged = self.withdraw_views(request, &views, &copies)?;
 
         let mut outcome = LocalWithdrawalOutcome::from_scope(&copies, views);
@@ -215,7 +215,7 @@ impl Withdrawals {
     }
 
     fn own_copies_up_to(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut copies = self.publisher.catalog.own_copies(uuid)?;
+        let mut copies = self.publisher.catalog().own_copies(uuid)?;
         copies.retain(|copy| copy.object.version <= last);
         Ok(copies)
     }
@@ -223,7 +223,7 @@ impl Withdrawals {
     /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
     pub(crate) fn withdraw_late_history(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
         let Some(recall) = self.recall(&copy.object.uuid)? else { return Ok(()) };
-        let mut views = self.publisher.catalog.history_views(copy)?;
+        let mut views = self.publisher.catalog().history_views(copy)?;
         views.retain(|view| !recall.lists(&view.leaf));
         if !views.is_empty() {
             let request = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
@@ -237,7 +237,7 @@ impl Withdrawals {
         let may_return = reimport == Reimport::Allowed;
         let mut rows = Vec::new();
         for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
-            if self.publisher.catalog.is_returnable(&copy.object)? != may_return {
+            if self.publisher.catalog().is_returnable(&copy.object)? != may_return {
                 rows.push(returnable_row(&copy.object, may_return));
             }
         }
@@ -364,8 +364,8 @@ impl Withdrawals {
         }
 
         for ReplayedRequest { request, at, withdrawn_leaves } in requests.into_values() {
-            let records = own_versions(&self.publisher.catalog, &request.uuid)?;
-            let mut views = self.publisher.catalog.views_of_all(&records)?;
+            let records = own_versions(self.publisher.catalog(), &request.uuid)?;
+            let mut views = self.publisher.catalog().views_of_all(&records)?;
             views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
 
             let remaining = self.not_yet_withdrawn(&request, views)?;
@@ -384,7 +384,7 @@ impl Withdrawals {
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
-        let records = own_versions(&self.publisher.catalog, &request.uuid)?;
+        let records = own_versions(self.publisher.catalog(), &request.uuid)?;
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
 
         if request.class != Class::SourceProtection {

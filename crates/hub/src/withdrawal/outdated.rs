@@ -72,7 +72,7 @@ impl Withdrawals {
         superseded_up_to: Option<ObjectVersion>,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        let versions = self.publisher.catalog.versions(uuid)?;
+        let versions = self.publisher.catalog().versions(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor = UnservedSuccessor::of(&self.store, &newest.object)?;
 

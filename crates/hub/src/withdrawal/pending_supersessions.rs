@@ -21,7 +21,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 pub(crate) async fn finish_supersessions(service: Arc<Withdrawals>) {
     loop {
         match cresset_tasks::block_in_place(|| service.log_supersessions()) {
-            Ok(true) => service.publisher.superseding.notified().await,
+            Ok(true) => service.publisher.supersession_signal().notified().await,
             Ok(false) => tokio::time::sleep(RETRY_PERIOD).await,
             Err(error) => {
                 tracing::warn!(%error, "other hubs cannot be told yet that a version is superseded");

@@ -60,7 +60,7 @@ impl Withdrawals {
     /// logged.
     fn complete_withdrawals(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
         // An imported version may have returned after its withdrawal.
-        if self.publisher.catalog.is_imported(uuid)? {
+        if self.publisher.catalog().is_imported(uuid)? {
             return Ok(());
         }
 
@@ -91,7 +91,7 @@ impl Withdrawals {
 
     /// Compares each version that was published after a restore with the rebuilt one before it.
     fn examine_successors(&self, uuid: &ObjectUuid, rebuilt: &BTreeSet<ObjectRef>) -> Result<(), ServiceError> {
-        let copies = own_versions(&self.publisher.catalog, uuid)?;
+        let copies = own_versions(self.publisher.catalog(), uuid)?;
         let versions = copies.chunk_by(|one, other| one.object.version == other.object.version);
 
         for (earlier, later) in versions.clone().zip(versions.skip(1)) {

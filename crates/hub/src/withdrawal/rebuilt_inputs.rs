@@ -64,7 +64,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        lineage::record(&self.publisher.catalog, derived.uuid, derived.version, sources.clone())?;
+        lineage::record(self.publisher.catalog(), derived.uuid, derived.version, sources.clone())?;
 
         // Each input may have been withdrawn or restricted while the link was missing.
         let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };

@@ -13,7 +13,7 @@ const BACKFILLED: &str = "suppression/backfilled";
 impl Withdrawals {
     /// Allows a withdrawn object's content to be published again; `false` if it is not on the suppression list.
     pub fn allow(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-        self.publisher.suppressions.allow_object(uuid)
+        self.publisher.suppressions().allow_object(uuid)
     }
 
     /// Stores a new copy of a received version, and returns whether it did.
@@ -44,7 +44,7 @@ impl Withdrawals {
 
         if !copies.is_empty() {
             self.store.cursors.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
-            self.publisher.suppressions.notice_pending();
+            self.publisher.suppressions().notice_pending();
         }
         self.store.cursors.set_cursor(BACKFILLED, &[1])
     }

@@ -32,7 +32,7 @@ enum Confirmation {
 
 /// Examines each local version as it is stored, for as long as the node runs.
 pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
-    let mut changes = service.publisher.catalog.subscribe();
+    let mut changes = service.publisher.catalog().subscribe();
     loop {
         match cresset_tasks::block_in_place(|| service.examine_new_versions()) {
             Ok(true) => tokio::task::yield_now().await,
@@ -51,7 +51,7 @@ pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
 impl Withdrawals {
     /// Processes one page of the change feed, and returns whether more remain.
     pub(crate) fn examine_new_versions(&self) -> Result<bool, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
         // Versions published before the upgrade must not be withdrawn without the operator's knowledge.
         if follower.position()?.is_none() {
@@ -71,7 +71,7 @@ impl Withdrawals {
     pub fn confirm_too_wide(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
         let objects = self.publisher.unconfirmed_withdrawals()?;
         for uuid in &objects {
-            if let Some(record) = self.publisher.catalog.current(uuid)?.live() {
+            if let Some(record) = self.publisher.catalog().current(uuid)?.live() {
                 self.withdraw_from_excluded_hubs(&record, Confirmation::Given)?;
             }
         }
@@ -92,7 +92,7 @@ impl Withdrawals {
     fn withdraw_from_excluded_hubs(&self, new: &ObjectRecord, confirmation: Confirmation) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
         let version = new.object.version;
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let earlier = narrowing::versions_before(catalog, &uuid, version)?;
         if earlier.is_empty() {
             return Ok(());
@@ -142,7 +142,7 @@ impl Withdrawals {
         earlier: &[ObjectRecord],
         excluded: &BTreeSet<HubId>,
     ) -> Result<Vec<ReleasedView>, ServiceError> {
-        let catalog = &self.publisher.catalog;
+        let catalog = self.publisher.catalog();
         let mut views = catalog.views_of_all(earlier)?;
         let pruned = catalog.views_of_all(&self.pruned_editions(&new.object.uuid, new.object.version)?)?;
         views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));

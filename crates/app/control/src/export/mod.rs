@@ -244,7 +244,7 @@ impl AuditExportService {
     /// Reads the objects' titles through a temporary cache, so that no title stays in memory after its object is erased.
     fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
         let LifecycleService { log, publisher, .. } = &*self.lifecycle;
-        let sources = publisher.detectors.sources.clone();
+        let sources = publisher.detectors().sources.clone();
         let access =
             AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
         Ok(TitlesFile::of(&access, objects, wanted)?)

@@ -76,7 +76,7 @@ impl BlockListExplainer {
             None => internal_principal("search --explain", system),
         };
         let found = self.search.search(ValueSearchRequest { values: request.values, limit: request.limit })?.values;
-        let guard = self.context.publisher.benign.guard();
+        let guard = self.context.publisher.benign().guard();
 
         // Read with the same permissions as the account's block lists.
         let request_lifetime = Arc::new(());

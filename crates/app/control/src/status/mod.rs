@@ -327,7 +327,7 @@ impl StatusService {
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.patch_warnings());
         warnings.extend(operator_warnings.unwrap_or_default());
-        if let Err(refusal) = self.publisher.first_contact.check(self.log.now()) {
+        if let Err(refusal) = self.publisher.first_contact().check(self.log.now()) {
             warnings.push(refusal.message);
         }
 

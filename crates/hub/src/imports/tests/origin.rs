@@ -188,7 +188,7 @@ async fn a_partners_declared_sites_do_not_count_as_the_importers() {
     world.replicate();
     for hub in [world.hub(), &world.peer] {
         until(|| hub.catalog.current(&object.uuid).unwrap().live().is_some()).await;
-        hub.publisher.benign.reload().unwrap();
-        assert!(hub.publisher.benign.declared_sites().is_empty());
+        hub.publisher.benign().reload().unwrap();
+        assert!(hub.publisher.benign().declared_sites().is_empty());
     }
 }

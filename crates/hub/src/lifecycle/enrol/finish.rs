@@ -113,7 +113,7 @@ pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeRepor
 
     // No hub releases under a roster without its policy, and peers may be able to fetch that only from this hub.
     let policy_error = named_policy(bundle, &chain.effective())
-        .and_then(|named| policy::import(&lifecycle.publisher.policy, &named).err());
+        .and_then(|named| policy::import(lifecycle.publisher.policy(), &named).err());
     lifecycle.membership.accept(&chain.to_file().rosters, now).map_err(ServiceError::integrity)?;
     data_dir.set_certificates(&certificates)?;
     lifecycle.renewal.new_certificate.notify_one();

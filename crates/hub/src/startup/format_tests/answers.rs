@@ -24,7 +24,7 @@ async fn publish_and_answer(
     let uuid = document.publish(hub).await.unwrap()[0];
     let format = document.format;
     let publisher = &hub.services.publisher;
-    let queue = &hub.services.publisher.review;
+    let queue = hub.services.publisher.review();
     let Ok([(number, ReviewQueueCase::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
         panic!("{format}: no case")
     };

@@ -36,11 +36,11 @@ pub(super) async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub
 
 fn guard(hub: &HubServices, value: &str) {
     let terms = BenignEntryOptions { by: "a test".to_owned(), reason: "a resolver".to_owned(), lifetime_s: None };
-    hub.publisher.benign.add(&[value.to_owned()], false, &terms).unwrap();
+    hub.publisher.benign().add(&[value.to_owned()], false, &terms).unwrap();
 }
 
 fn guarded(hub: &TestHub) -> Vec<String> {
-    hub.services.publisher.benign.entries().into_iter().map(|entry| entry.value).collect()
+    hub.services.publisher.benign().entries().into_iter().map(|entry| entry.value).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
