@@ -178,14 +178,16 @@ pub fn tlp_label(tlp: impl Display) -> String {
 }
 
 /// Removes command-line options from a rule's description, because the console uses form fields instead.
-pub fn without_options(words: impl Display) -> String {
+pub fn without_options(description: impl Display) -> String {
     let plain = [
         ("addressed with --to or --group", "that you name, alone or as a group,"),
         ("named with --to", "that you name"),
         ("--only: ", ""),
     ];
-    let words = plain.into_iter().fold(words.to_string(), |words, (option, plain)| words.replace(option, plain));
-    words.trim_end_matches(',').to_owned()
+    let description = plain
+        .into_iter()
+        .fold(description.to_string(), |description, (option, plain)| description.replace(option, plain));
+    description.trim_end_matches(',').to_owned()
 }
 
 /// Splits a message at backticks. The flag is `true` for code spans.

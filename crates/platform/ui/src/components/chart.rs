@@ -79,7 +79,7 @@ impl ColumnChart {
         steps.filter(|top| top % 2 == 0).find(|top| *top >= highest).unwrap_or(highest)
     }
 
-    fn grid(&self) -> [(f64, u64); 2] {
+    fn grid_lines(&self) -> [(f64, u64); 2] {
         [(PLOT_TOP, self.top()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.top() / 2)]
     }
 
@@ -93,7 +93,7 @@ impl ColumnChart {
         format!("{:.2}%", self.slot(0).1 * 0.72)
     }
 
-    fn segments(&self) -> Vec<ColumnSegment<'_>> {
+    fn build_segments(&self) -> Vec<ColumnSegment<'_>> {
         let mut segments = Vec::new();
         let scale = PLOT_HEIGHT / self.top() as f64;
         for (column, label) in self.labels.iter().enumerate() {
@@ -115,7 +115,7 @@ impl ColumnChart {
         segments
     }
 
-    fn axis(&self) -> Vec<(String, &str)> {
+    fn x_axis_labels(&self) -> Vec<(String, &str)> {
         let step = self.labels.len().div_ceil(AXIS_LABELS_MAX).max(1);
         let shown = self.labels.iter().enumerate().skip(step / 2).step_by(step);
         let centre = |(left, width): (f64, f64)| format!("{:.2}%", left + width / 2.0);
@@ -126,10 +126,10 @@ impl ColumnChart {
         self.links.get(column).map(|link| format!("{link}{}", series.suffix))
     }
 
-    fn rows(&self) -> Vec<(&str, Option<&String>, Vec<ChartTableCell>)> {
+    fn build_table_rows(&self) -> Vec<(&str, Option<&String>, Vec<ChartTableCell>)> {
         let cells = |column: usize| {
             let values = self.series.iter().zip(self.values(column));
-            values.map(|(series, value)| (value, self.link(column, series).filter(|_| value > 0))).collect()
+            values.map(|(series, value)| (value, if value > 0 { self.link(column, series) } else { None })).collect()
         };
         let labels = self.labels.iter().enumerate();
         labels.map(|(column, label)| (label.as_str(), self.links.get(column), cells(column))).collect()
@@ -174,7 +174,7 @@ impl BarChartTable {
         self.rows.is_empty()
     }
 
-    fn compares(&self) -> bool {
+    fn has_previous_values(&self) -> bool {
         self.rows.iter().any(|row| row.before.is_some_and(|before| before > 0))
     }
 

@@ -104,7 +104,8 @@ impl EuropeMap {
 
     /// Adds a linked count to a country. Call `shade` first, so that the badge is placed beside the country's label.
     pub fn badge(&mut self, code: &str, count: usize, tone: StatusTone, title: impl Into<String>, link: String) {
-        let centre = self.countries().iter().find(|country| country.code == code).map(|country| country.centre);
+        let centre =
+            self.build_country_shapes().iter().find(|country| country.code == code).map(|country| country.centre);
         let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
         let mark = |centre| MapMarker { geometry: format!("translate({centre}){offset}"), tone, title: title.into() };
         self.badges.extend(centre.map(|centre| (mark(centre), count, link)));
@@ -161,7 +162,7 @@ impl EuropeMap {
         format!("{left:.0} {top:.0} {width} {height}")
     }
 
-    fn countries(&self) -> Vec<CountryShape<'_>> {
+    fn build_country_shapes(&self) -> Vec<CountryShape<'_>> {
         let country = |line: &'static str| {
             let mut columns = line.splitn(4, ' ');
             let code = columns.next()?;

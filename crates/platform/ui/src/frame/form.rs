@@ -162,6 +162,7 @@ impl<S: Sync> FromRequest<S> for Form {
             let message = format!("The form is incomplete, or larger than {} MiB.", FORM_BYTES_MAX >> 20);
             PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message).hint("Release large files with `cresset publish`.")
         })?;
+
         let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let form = match content_type.filter(|value| value.starts_with("multipart/form-data")) {
             Some(content_type) => Self::from_multipart(content_type, body)
@@ -169,6 +170,7 @@ impl<S: Sync> FromRequest<S> for Form {
                 .ok_or_else(|| PageError::bad_request("The form is malformed."))?,
             None => Self { fields: FormFields::decode(&body), files: Vec::new() },
         };
+
         if !viewer.session.derives(FORM_TOKEN, form.fields.raw("token")) {
             return Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
                 .hint("Go back, copy what you typed, and reload the page."));
@@ -178,15 +180,20 @@ impl<S: Sync> FromRequest<S> for Form {
 }
 
 impl Form {
-    /// `None` if the body is malformed or exceeds a limit.
+    /// Parses a `multipart/form-data` body into text fields and files; `None` if it is malformed or exceeds a
+    /// limit.
     async fn from_multipart(content_type: &str, body: Bytes) -> Option<Self> {
-        if content_type.split_once("boundary=")?.1.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
+        let (_, boundary) = content_type.split_once("boundary=")?;
+        if boundary.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
             return None;
         }
+
+        // The body has been read already, but axum's parser takes only a request.
         let mut request = Request::new(Body::from(body));
         request.headers_mut().insert(header::CONTENT_TYPE, content_type.parse().ok()?);
         DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
         let mut parts = <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()?;
+
         let mut form = Self { fields: FormFields::default(), files: Vec::new() };
         // One extra iteration is needed to detect the end of the body.
         for _ in 0..=FIELDS_MAX {
@@ -201,6 +208,8 @@ impl Form {
                 None => form.fields.values.push((field, String::from_utf8_lossy(&content).into_owned())),
             }
         }
+
+        // The form has more than `FIELDS_MAX` parts.
         None
     }
 }

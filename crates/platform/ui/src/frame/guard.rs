@@ -56,7 +56,7 @@ pub fn router(site: &Arc<ConsoleSite>, pages: Router, public: Router) -> Router 
         .layer(map_response(secure))
 }
 
-/// Middleware that adds the [`Viewer`] to a request, renders errors, and logs the request.
+/// Middleware that lets only signed-in people through, and adds their [`Viewer`] to the request. Logs each request.
 async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
     let Some(session) = site.session(request.headers()) else { return to_sign_in(&request) };
@@ -65,9 +65,11 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
         Ok(None) => return to_sign_in(&request),
         Err(error) => return error.into_response(),
     };
+
     let method = request.method().clone();
     let route = request.extensions().get::<MatchedPath>().cloned();
     let response = if viewer.role == Role::Auditor && request.uri().path() == "/" {
+        // The log is all that an auditor may see, so it is their home page.
         Redirect::to("/log").into_response()
     } else if let Err(error) = admit(&viewer, &request) {
         error.into_response()
@@ -75,12 +77,19 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
         request.extensions_mut().insert(viewer.clone());
         next.run(request).await
     };
+
+    // Log the route's pattern and not the path, which may contain an object's id.
     let route = route.as_ref().map_or("-", MatchedPath::as_str);
     let account = viewer.account.id;
     let status = response.status().as_u16();
     let ms = started.elapsed().as_millis() as u64;
     tracing::info!(target: "cresset::access", %method, route, %account, status, ms, "console");
-    response.extensions().get::<PageError>().map(|error| render_error(error, &viewer)).unwrap_or(response)
+
+    // A failed handler leaves its error in the response. Only here is the viewer known, whose layout the page needs.
+    match response.extensions().get::<PageError>() {
+        Some(error) => render_error(error, &viewer),
+        None => response,
+    }
 }
 
 async fn secure(mut response: Response) -> Response {

@@ -47,8 +47,12 @@ impl Page {
         if self.is_auditor() {
             return vec![("Audit", entries().filter(|entry| entry.path == "/log").collect())];
         }
-        let of = |group: NavGroup| Vec::from_iter(entries().filter(|entry| entry.group == group));
-        vec![("Watch", of(NavGroup::Watch)), ("Share", of(NavGroup::Share)), ("Operate", of(NavGroup::Operate))]
+        let entries_in = |group: NavGroup| Vec::from_iter(entries().filter(|entry| entry.group == group));
+        vec![
+            ("Watch", entries_in(NavGroup::Watch)),
+            ("Share", entries_in(NavGroup::Share)),
+            ("Operate", entries_in(NavGroup::Operate)),
+        ]
     }
 
     /// Whether the viewer is an auditor.
@@ -100,19 +104,20 @@ fn reveal_overrides(html: String) -> String {
     if !html.contains(is_override) {
         return html;
     }
-    let mut shown = String::with_capacity(html.len());
+
+    let mut escaped = String::with_capacity(html.len());
     // Escaped text has no `<`, so each part but the first begins with the name of a tag.
     for part in html.split_inclusive('<') {
-        let is_typed = part.starts_with("textarea") || part.starts_with("input");
+        let is_form_field = part.starts_with("textarea") || part.starts_with("input");
         for character in part.chars() {
-            if is_override(character) && !is_typed {
-                shown.extend(character.escape_unicode());
+            if is_override(character) && !is_form_field {
+                escaped.extend(character.escape_unicode());
             } else {
-                shown.push(character);
+                escaped.push(character);
             }
         }
     }
-    shown
+    escaped
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl PivotLinkCodec {
         self.seal(pivot).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
     }
 
-    /// Decrypts the last segment of a path from `url`; `None` if this hub did not create it.
+    /// Decrypts the last segment of a pivot link's path; `None` if this hub did not create it.
     pub fn read(&self, token: &str) -> Option<Pivot> {
         let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
         let (kind, text) = self.0.as_ref()?.open_in_place(nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
@@ -80,8 +80,12 @@ impl PivotLinkCodec {
             Pivot::Topic(text) => (b'o', text),
             Pivot::Name(text) => (b'n', text),
         };
+        if text.len() > TEXT_BYTES_MAX {
+            return None;
+        }
+
         let mut bytes = vec![kind];
-        bytes.extend_from_slice(Some(text.as_bytes()).filter(|text| text.len() <= TEXT_BYTES_MAX)?);
+        bytes.extend_from_slice(text.as_bytes());
         bytes.resize(bytes.len().next_multiple_of(PADDING), 0);
         self.0.as_ref()?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut bytes).ok()?;
         Some(BASE64URL_NOPAD.encode(&bytes))

@@ -101,7 +101,7 @@ impl Sessions {
         Self { entries: context.storage.key_values(Dataset::ConsoleSessions), accounts, hub, redeeming: Mutex::new(()) }
     }
 
-    /// A new secret for an account.
+    /// Issues a new session or sign-in link for an account. Only a digest of the secret is stored.
     pub fn issue(
         &self,
         purpose: SecretPurpose,
@@ -110,17 +110,22 @@ impl Sessions {
     ) -> Result<SessionSecret, ServiceError> {
         let secret = SessionSecret::generate()?;
         let account = account.to_string();
-        let stored = self.entries.range(purpose.prefix(), "", ENTRIES_MAX)?;
-        let own = |(name, bytes): (String, Vec<u8>)| {
-            let entry =
-                serde_json::from_slice::<StoredSession>(&bytes).ok().filter(|entry| entry.account == account)?;
-            Some((entry.expires, format!("{}{name}", purpose.prefix())))
-        };
-        let mut earlier: Vec<_> = stored.into_iter().filter_map(own).collect();
-        earlier.sort_unstable();
-        let ended = earlier.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
+
+        // Make room within the account's limit, by evicting the secrets that expire first.
+        let mut existing = Vec::new();
+        for (name, bytes) in self.entries.range(purpose.prefix(), "", ENTRIES_MAX)? {
+            if let Ok(entry) = serde_json::from_slice::<StoredSession>(&bytes)
+                && entry.account == account
+            {
+                existing.push((entry.expires, format!("{}{name}", purpose.prefix())));
+            }
+        }
+        existing.sort_unstable();
+        let deletions = existing.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
+
         let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
-        self.entries.apply(ended.chain([(name(purpose, &secret), serde_json::to_vec(&entry).ok())]))?;
+        let insertion = (name(purpose, &secret), serde_json::to_vec(&entry).ok());
+        self.entries.apply(deletions.chain([insertion]))?;
         Ok(secret)
     }
 

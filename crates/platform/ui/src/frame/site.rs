@@ -37,22 +37,22 @@ impl ConsoleSite {
     }
 
     /// Browsers share cookies between the ports of a host, so the name tells hubs apart.
-    fn cookie_name(&self, what: &str) -> String {
-        format!("__Host-{what}-{}", HEXLOWER.encode(self.context.hub.id().0.get(..4).unwrap_or_default()))
+    fn cookie_name(&self, purpose: &str) -> String {
+        format!("__Host-{purpose}-{}", HEXLOWER.encode(self.context.hub.id().0.get(..4).unwrap_or_default()))
     }
 
     /// The value of one of our cookies.
-    pub fn cookie<'h>(&self, headers: &'h HeaderMap, what: &str) -> Option<&'h str> {
-        let name = self.cookie_name(what);
+    pub fn cookie<'h>(&self, headers: &'h HeaderMap, purpose: &str) -> Option<&'h str> {
+        let name = self.cookie_name(purpose);
         let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
         let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
         pairs.find(|(known, _)| *known == name).map(|(_, value)| value)
     }
 
     /// Builds a `Set-Cookie` header. An empty value deletes the cookie.
-    pub fn set_cookie(&self, what: &str, value: &str) -> (header::HeaderName, String) {
+    pub fn set_cookie(&self, purpose: &str, value: &str) -> (header::HeaderName, String) {
         let removal = if value.is_empty() { "; Max-Age=0" } else { "" };
-        let name = self.cookie_name(what);
+        let name = self.cookie_name(purpose);
         (header::SET_COOKIE, format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{removal}"))
     }
 

@@ -69,9 +69,12 @@ impl Viewer {
 
     /// Fails unless the viewer is an operator. Call this first in every handler that changes something.
     pub fn require_operator(&self) -> Result<(), PageError> {
+        if self.may_act() {
+            return Ok(());
+        }
+
         let hint = "An operator can add an account with that right: `cresset account add --kind person --publishes`.";
-        let refusal = || PageError::forbidden("Your account may read, but not change anything.").hint(hint);
-        self.may_act().then_some(()).ok_or_else(refusal)
+        Err(PageError::forbidden("Your account may read, but not change anything.").hint(hint))
     }
 
     /// Reads as this person, on a blocking thread. Scans stop when the request is dropped.
