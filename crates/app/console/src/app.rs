@@ -100,12 +100,13 @@ impl Console {
         }
     }
 
-    /// The pages for people who are signed in.
+    /// Builds the routes of all pages for people who are signed in: the console's own, and those of each feature.
     fn pages(&self) -> Router {
         let services = &self.services;
         let queue = services.operations.as_ref().map(|operations| operations.queue.clone());
         let sources =
             inbox::InboxSources { alerts: services.alerts.clone(), matching: services.matching.clone(), queue };
+
         let mut pages = situation::routes(services.alerts.clone(), services.reports.activity.clone())
             .merge(inbox::routes(sources))
             .merge(alerts::routes(services.alerts.clone(), self.closing.clone()))
@@ -115,6 +116,9 @@ impl Console {
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());
         }
+
+        // The remaining services are optional. A layer reaches only the routes that were added before it, so the
+        // extensions come after the features' pages.
         if let Some(operations) = &services.operations {
             let planner: Arc<dyn ReportPlanner> = Arc::new(operations.clone());
             pages = pages
@@ -127,6 +131,7 @@ impl Console {
         if let Some(attachments) = &services.attachments {
             pages = pages.layer(Extension(attachments.clone()));
         }
+
         pages
     }
 

@@ -7,10 +7,10 @@ use cresset_ui::text::country;
 /// Lists `hubs` except this one as `(domain, country name)`, sorted by name. Hubs of the same country also show their domain.
 pub(crate) fn options<'a>(local: &HubInfo, hubs: impl Iterator<Item = &'a HubEntry>) -> Vec<(String, String)> {
     let others: Vec<_> = hubs.filter(|other| other.id != local.id()).collect();
-    let mut options = Vec::from_iter(others.iter().map(|one| {
-        let is_ambiguous = others.iter().filter(|other| other.country == one.country).count() > 1;
-        let domain = if is_ambiguous { format!(" ({})", one.domain) } else { String::new() };
-        (one.domain.clone(), country(one.country) + &domain)
+    let mut options = Vec::from_iter(others.iter().map(|hub| {
+        let is_ambiguous = others.iter().filter(|other| other.country == hub.country).count() > 1;
+        let domain = if is_ambiguous { format!(" ({})", hub.domain) } else { String::new() };
+        (hub.domain.clone(), country(hub.country) + &domain)
     }));
     options.sort_by(|a, b| a.1.cmp(&b.1));
     options

@@ -8,9 +8,11 @@ use axum::extract::State;
 use axum::routing::get;
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, Escalation, MessageEntry};
 use cresset_analysis::pages::SavedSearchCards;
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::Reader;
 use cresset_matching::{MatchingService, ReceivedQuery};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Page, PageResult, Viewer, render};
+use cresset_ui::{Page, PageError, PageResult, Viewer, render};
 
 use crate::alerts::present::{self, ShowAlert, ShowMessage};
 use crate::navigation;
@@ -55,38 +57,65 @@ pub(crate) struct InboxSources {
     pub(crate) queue: Option<Arc<DecisionQueues>>,
 }
 
-async fn show(State(InboxSources { alerts, matching, queue }): State<InboxSources>, viewer: Viewer) -> PageResult {
+async fn show(State(sources): State<InboxSources>, viewer: Viewer) -> PageResult {
     let page = viewer.page(navigation::INBOX, "Inbox");
     let context = viewer.context().clone();
-    let reading = viewer.read(move |reader| {
-        let open = |limit| AlertFilter { open: true, since: None, limit };
-        let mut escalations = alerts.escalations(&reader.with_red())?;
-        let mut warnings = alerts.list(&reader.with_red(), &open(OPEN_ALERTS_MAX))?;
+    let inbox = viewer.read(move |reader| sources.load_inbox(&context, reader, page)).await?;
+    render(&inbox)
+}
+
+fn open_items_filter(limit: usize) -> AlertFilter {
+    AlertFilter { open: true, since: None, limit }
+}
+
+impl InboxSources {
+    /// Collects everything that waits for the reader, with at most [`ROWS_MAX`] rows in each list.
+    fn load_inbox(&self, context: &GatewayContext, reader: &Reader<'_>, page: Page) -> Result<InboxPage, PageError> {
+        let mut escalations = self.alerts.escalations(&reader.with_red())?;
         escalations.retain(|escalation| escalation.entry.own);
+
+        let mut warnings = self.alerts.list(&reader.with_red(), &open_items_filter(OPEN_ALERTS_MAX))?;
         warnings.retain(ShowAlert::awaits_acknowledgement);
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
-        let waiting = queue.map(|queue| queue.waiting(reader, ROWS_MAX + 1)).transpose()?.unwrap_or_default();
-        let requests = alerts.messages(&reader.with_red(), &open(ROWS_MAX + 1))?;
-        let mut tasks: Vec<InboxTask> = waiting.into_iter().map(InboxTask::from).collect();
-        for request in requests {
-            let holding = present::holding(&context, reader, &request)?;
-            let mut task = InboxTask::from(request);
-            if let Some(holding) = holding {
-                let objects = cresset_ui::text::counted(holding.objects.len(), "object");
-                task.summary += &format!(" · It reveals a value that is in {objects} of yours");
-            }
-            tasks.push(task);
-        }
-        tasks.extend(matching.waiting()?.into_iter().map(|(query, due)| InboxTask::of_query(&query, due)));
-        tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
+
+        let mut tasks = self.load_tasks(context, reader)?;
+
         let is_cut = escalations.len().max(warnings.len()).max(tasks.len()) > ROWS_MAX;
         escalations.truncate(ROWS_MAX);
         warnings.truncate(ROWS_MAX);
         tasks.truncate(ROWS_MAX);
-        let saved = SavedSearchCards::new(&context, reader, &page)?;
+
+        let saved = SavedSearchCards::new(context, reader, &page)?;
         Ok(InboxPage { page, escalations, warnings, tasks, is_cut, saved })
-    });
-    render(&reading.await?)
+    }
+
+    /// Lists pending decisions, unanswered requests and private matching queries, the earliest deadline first.
+    fn load_tasks(&self, context: &GatewayContext, reader: &Reader<'_>) -> Result<Vec<InboxTask>, PageError> {
+        // One row more than the page shows tells the caller that the list is cut.
+        let limit = ROWS_MAX + 1;
+        let mut tasks = Vec::new();
+        if let Some(queue) = &self.queue {
+            tasks.extend(queue.waiting(reader, limit)?.into_iter().map(InboxTask::from));
+        }
+
+        for request in self.alerts.messages(&reader.with_red(), &open_items_filter(limit))? {
+            // A request that follows private matching can disclose the matched value.
+            let local_matches = present::holding(context, reader, &request)?;
+            let mut task = InboxTask::from(request);
+            if let Some(local_matches) = local_matches {
+                let objects = cresset_ui::text::counted(local_matches.objects.len(), "object");
+                task.summary += &format!(" · It reveals a value that is in {objects} of yours");
+            }
+            tasks.push(task);
+        }
+
+        for (query, due) in self.matching.waiting()? {
+            tasks.push(InboxTask::of_query(&query, due));
+        }
+
+        tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
+        Ok(tasks)
+    }
 }
 
 impl InboxTask {

@@ -26,7 +26,9 @@ pub fn bind(
     now: UnixSeconds,
 ) -> Result<Option<Listener>, OpenError> {
     let https = listener_config(config)?;
-    if let Some(address) = config.listen.filter(|_| config.is_plain()) {
+    if let Some(address) = config.listen
+        && config.is_plain()
+    {
         return Ok(Listener::on_loopback(address, CONNECTIONS_PER_ADDRESS)?);
     }
     Ok(Listener::open(&https, directory, domain, now)?)
@@ -35,7 +37,11 @@ pub fn bind(
 /// Validates every file in the `[console]` section. Binds no address and writes no file.
 pub fn check(config: &ConsoleConfig) -> Result<(), OpenError> {
     // A console that is off does not open its provider.
-    config.oidc.as_ref().filter(|_| config.listen.is_some()).map(OidcProvider::open).transpose()?;
+    if let Some(oidc) = &config.oidc
+        && config.listen.is_some()
+    {
+        OidcProvider::open(oidc)?;
+    }
     Ok(Listener::check(&listener_config(config)?)?)
 }
 

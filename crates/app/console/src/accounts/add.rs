@@ -37,16 +37,25 @@ pub(super) async fn show(viewer: Viewer, query: FormFields) -> PageResult {
     page(&viewer, form)
 }
 
+/// Adds the account that the form describes, and shows its API key. On invalid input, shows the form again.
 pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    let (kind, client) = kind(&viewer, &form)?;
-    let rights = rights::chosen(&viewer.account, client, &form)?;
+    let (kind, client_kind) = kind(&viewer, &form)?;
+    let rights = rights::chosen(&viewer.account, client_kind, &form)?;
+
     let name = form.required("name");
     let organisation = form.required("organisation");
     // This check also catches a form that is submitted twice.
-    if viewer.context().accounts.snapshot().all().any(|it| it.name == name && it.organisation.name == organisation) {
+    let is_duplicate = viewer
+        .context()
+        .accounts
+        .snapshot()
+        .all()
+        .any(|account| account.name == name && account.organisation.name == organisation);
+    if is_duplicate {
         form.reject("name", "the organisation has an account of this name already");
     }
+
     let request = AccountRequest::Add {
         name,
         kind,
@@ -60,6 +69,7 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
         need_to_know: rights.contains("need-to-know"),
         groups: form.all("groups"),
         certificate: None,
+        // An operator could approve their own release with an account that publishes.
         publishes: false,
         contributes: rights.contains("contributes"),
         administers: rights.contains("administers"),
@@ -71,9 +81,10 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
     };
     let email = assets::email(&mut form);
     let assets = assets::read(&mut form);
+
     let user = user_number(&viewer.account.id);
     match attempt(&viewer, &mut form, move |admin| add(admin, user, request, email, assets)).await? {
-        Some(added) => show_key(&viewer, added, client == ClientKind::Person),
+        Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
         None => page(&viewer, form),
     }
 }
@@ -88,20 +99,28 @@ fn add(
 ) -> Result<AccountList, AccountError> {
     let added = admin.apply(user, request)?;
     let account = added.accounts.first().ok_or(AccountError::NotFound)?.id.clone();
-    let complete = || -> Result<(), AccountError> {
-        if email.is_some() {
-            admin.apply(user, AccountRequest::Email { account: account.clone(), email })?;
-        }
-        if assets != AssetLists::default() {
-            admin.change_assets(user, &AssetRequest { order: AssetChange::Add, account: account.clone(), assets })?;
-        }
-        Ok(())
-    };
-    if let Err(error) = complete() {
+
+    if let Err(error) = set_email_and_assets(admin, user, &account, email, assets) {
         admin.apply(user, AccountRequest::Remove { account })?;
         return Err(error);
     }
     Ok(added)
+}
+
+fn set_email_and_assets(
+    admin: &AccountAdmin,
+    user: u32,
+    account: &str,
+    email: Option<String>,
+    assets: AssetLists,
+) -> Result<(), AccountError> {
+    if email.is_some() {
+        admin.apply(user, AccountRequest::Email { account: account.to_owned(), email })?;
+    }
+    if assets != AssetLists::default() {
+        admin.change_assets(user, &AssetRequest { order: AssetChange::Add, account: account.to_owned(), assets })?;
+    }
+    Ok(())
 }
 
 fn kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind, ClientKind), PageError> {

@@ -20,9 +20,10 @@ impl<T> Default for OperatorCache<T> {
 
 impl<T: Send + 'static> OperatorCache<T> {
     /// Replaces the operator's entry, and returns the ticket needed to retrieve it.
-    pub(super) fn put(&self, owner: AccountId, thing: T) -> String {
+    pub(super) fn put(&self, owner: AccountId, value: T) -> String {
         let ticket = Uuid::new_v4().to_string();
-        self.0.lock().insert(owner, (ticket.clone(), thing));
+        self.0.lock().insert(owner, (ticket.clone(), value));
+
         let cache = Arc::downgrade(&self.0);
         let expiring = ticket.clone();
         cresset_tasks::spawn(async move {
@@ -38,8 +39,8 @@ impl<T: Send + 'static> OperatorCache<T> {
 
     /// Removes and returns the operator's entry if the ticket matches.
     pub(super) fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
-        let mut things = self.0.lock();
-        things.get(owner).filter(|(known, _)| known == ticket)?;
-        things.remove(owner).map(|(_, thing)| thing)
+        let mut entries = self.0.lock();
+        entries.get(owner).filter(|(known, _)| known == ticket)?;
+        entries.remove(owner).map(|(_, value)| value)
     }
 }

@@ -43,7 +43,7 @@ struct DetailPage {
 pub(super) async fn show(viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
     let account = find(&viewer, &id)?;
     // The check opens advisories, so it runs only on request.
-    let checked = account.assets.as_deref().filter(|_| query.has("products", "yes"));
+    let checked = if query.has("products", "yes") { account.assets.as_deref() } else { None };
     let previews = assets::preview(&viewer, AssetLists::of(checked).products).await?;
     page(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
 }
@@ -67,12 +67,17 @@ fn find(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
     AccountId::parse(id).and_then(|id| accounts.get(&id).cloned()).ok_or_else(PageError::not_found)
 }
 
+/// Carries out the form's `action` on an account, if the operator is allowed to.
+///
+/// Responds with the new API key if one was made, with the form if it has errors, and otherwise with a redirect.
 async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
-    let found = find(viewer, id)?;
+    let target = find(viewer, id)?;
     let user = user_number(&viewer.account.id);
     let action = form.text("action").to_owned();
-    authorise(&viewer.account, &found, &action)?;
-    let account = found.id.to_string();
+    authorise(&viewer.account, &target, &action)?;
+
+    // Most actions become an `AccountRequest`. Assets and rights have calls of their own, and are changed at once.
+    let account = target.id.to_string();
     let role = AccountRole::Alerts;
     let request = match action.as_str() {
         "grant" => Some(AccountRequest::Grant { account, role }),
@@ -86,27 +91,30 @@ async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
             Some(AccountRequest::Key { account, days: key_days(&mut form), at_once, read_only })
         }
         "assets" => {
-            let request = asset_request(&found, &mut form);
+            let request = asset_request(&target, &mut form);
             attempt(viewer, &mut form, move |admin| admin.change_assets(user, &request)).await?;
             None
         }
         "rights" => {
-            set_rights(viewer, &found, &form).await?;
+            set_rights(viewer, &target, &form).await?;
             None
         }
         _ => return Err(PageError::bad_request("The form's action is missing or unknown.")),
     };
+
     if let Some(request) = request
         && let Some(changed) = attempt(viewer, &mut form, move |admin| admin.apply(user, request)).await?
         && changed.key.is_some()
     {
         return show_key(viewer, changed, false);
     }
-    let check = if action == "assets" { "&products=yes" } else { "" };
-    match form.is_valid() {
-        true => Ok(Redirect::to(&format!("/accounts/{}?saved=yes{check}", found.id)).into_response()),
-        false => page(viewer, found, form, false, Vec::new()),
+    if !form.is_valid() {
+        return page(viewer, target, form, false, Vec::new());
     }
+
+    // After a change of assets, the page also shows which advisories the products match.
+    let preview_query = if action == "assets" { "&products=yes" } else { "" };
+    Ok(Redirect::to(&format!("/accounts/{}?saved=yes{preview_query}", target.id)).into_response())
 }
 
 fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), PageError> {
@@ -114,13 +122,18 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
         "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
         "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
         _ => {
-            rights::obstacle(operator, account).map_or(Ok(()), |reason| Err(PageError::forbidden(reason)))?;
+            if let Some(reason) = rights::obstacle(operator, account) {
+                return Err(PageError::forbidden(reason));
+            }
             let is_allowed = action != "key" || rights::may_give_key(operator, account);
             (is_allowed, "You cannot create an API key for another person.")
         }
     };
-    let refuse = || PageError::forbidden(refusal).hint("Use `cresset account` instead.");
-    is_allowed.then_some(()).ok_or_else(refuse)
+
+    if !is_allowed {
+        return Err(PageError::forbidden(refusal).hint("Use `cresset account` instead."));
+    }
+    Ok(())
 }
 
 /// Parses the asset fields. Removing the last asset needs a confirmation, because victim data is then no longer filtered.
@@ -138,18 +151,26 @@ fn asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
 async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     let offered = rights::options(&viewer.account, account.kind);
     let chosen = rights::chosen(&viewer.account, account.kind, form)?;
+
+    // The form offers sharing groups only for constituents.
     let membership = viewer.context().hub.membership();
-    let groups = membership.groups.values().filter(|_| account.is_constituent());
-    let groups = Vec::from_iter(groups.map(|group| (group.id, form.has("groups", group.id))));
+    let mut offered_groups = Vec::new();
+    if account.is_constituent() {
+        offered_groups.extend(membership.groups.values().map(|group| group.id));
+    }
+    let mut chosen_groups = offered_groups.clone();
+    chosen_groups.retain(|id| form.has("groups", *id));
+
     let change = move |account: &mut Account| {
         for (name, flag) in rights::flags(account) {
             if offered.iter().any(|(right, _)| *right == name) {
                 *flag = chosen.contains(name);
             }
         }
-        account.groups.retain(|id| groups.iter().all(|(known, _)| known != id));
-        account.groups.extend(groups.iter().filter_map(|(id, is_chosen)| is_chosen.then_some(*id)));
+        account.groups.retain(|id| !offered_groups.contains(id));
+        account.groups.extend(chosen_groups.iter().copied());
     };
+
     let accounts = viewer.context().accounts.clone();
     let id = account.id;
     viewer.blocking(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
@@ -158,14 +179,19 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
 }
 
 /// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.
-fn with_stored_values(typed: FormFields, account: &Account) -> FormFields {
+fn with_stored_values(submitted: FormFields, account: &Account) -> FormFields {
     let AssetLists { networks, domains, products } = AssetLists::of(account.assets.as_deref());
-    let mut form = typed.with("networks", networks.join("\n")).with("domains", domains.join("\n"));
+    let mut form = submitted.with("networks", networks.join("\n")).with("domains", domains.join("\n"));
     form = form.with("products", products.join("\n")).with("days", KEY_DAYS_DEFAULT.to_string());
     form = form.with("email", account.email.clone().unwrap_or_default());
+
     let mut copy = account.clone();
-    let held = rights::flags(&mut copy).into_iter().filter(|(_, flag)| **flag);
-    form = held.fold(form, |form, (right, _)| form.with("rights", right));
+    for (right, is_held) in rights::flags(&mut copy) {
+        if *is_held {
+            form = form.with("rights", right);
+        }
+    }
+
     // Preselect read-only, so that a new key does not accidentally get more permissions than the old one.
     if !form.has("action", "key") && account.keys.last().is_some_and(|key| key.scope == KeyScope::Read) {
         form = form.with("read_only", "yes");
@@ -173,20 +199,24 @@ fn with_stored_values(typed: FormFields, account: &Account) -> FormFields {
     account.groups.iter().fold(form, |form, group| form.with("groups", group.to_string()))
 }
 
+/// Renders an account's page, with the controls that the viewer may use. `submitted` is the input of a rejected
+/// form.
 fn page(
     viewer: &Viewer,
     account: Arc<Account>,
-    typed: FormFields,
+    submitted: FormFields,
     is_saved: bool,
     previews: Vec<ProductPreview>,
 ) -> PageResult {
     let page = viewer.page(navigation::ACCOUNTS, &account.name);
     let operator = &viewer.account;
-    let page = DetailPage {
+    let is_person = account.kind == ClientKind::Person;
+
+    let template = DetailPage {
         row: AccountRow::new(&account, page.now),
         sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
-        user: (account.kind == ClientKind::Person).then(|| user_number(&account.id)),
-        form: with_stored_values(typed, &account),
+        user: if is_person { Some(user_number(&account.id)) } else { None },
+        form: with_stored_values(submitted, &account),
         obstacle: rights::obstacle(operator, &account),
         may_give_key: rights::may_give_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),
@@ -197,5 +227,5 @@ fn page(
         account,
         page,
     };
-    render_with(page.form.status(), &page)
+    render_with(template.form.status(), &template)
 }

@@ -49,30 +49,32 @@ struct DryRunPage {
     ticket: String,
 }
 
-pub(super) async fn show(State(waiting): State<Arc<PendingImports>>, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show(State(pending): State<Arc<PendingImports>>, viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
     let count = |name: &str| query.text(name).parse::<u64>().ok();
     let form = FormFields::default().with("days", KEY_DAYS_DEFAULT.to_string());
-    page(&waiting, &viewer, form, count("created").zip(count("updated")))
+    page(&pending, &viewer, form, count("created").zip(count("updated")))
 }
 
-pub(super) async fn submit(State(waiting): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn submit(State(pending): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
     let Form { fields, files } = form;
     viewer.require_operator()?;
     match fields.text("action") {
-        "import" => import(&waiting, &viewer, fields).await,
+        "import" => import(&pending, &viewer, fields).await,
         "keys" => {
-            let keys = waiting.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
+            let keys = pending.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .hint("Import the file again, with new keys for the accounts that exist.")
             })?;
             Ok(file_response("account-keys.csv", CSV, keys.as_str().to_owned()))
         }
-        _ => dry_run(&waiting, &viewer, fields, files).await,
+        _ => dry_run(&pending, &viewer, fields, files).await,
     }
 }
 
-async fn dry_run(waiting: &PendingImports, viewer: &Viewer, mut form: FormFields, files: Vec<Upload>) -> PageResult {
+/// Shows what importing the uploaded file would change, and keeps the file until the operator confirms.
+async fn dry_run(pending: &PendingImports, viewer: &Viewer, mut form: FormFields, files: Vec<Upload>) -> PageResult {
+    // These are the options of the real import, which are kept with the file. The check sets `dry_run` on a copy.
     let options = ImportOptions {
         dry_run: false,
         days: key_days(&mut form),
@@ -84,43 +86,52 @@ async fn dry_run(waiting: &PendingImports, viewer: &Viewer, mut form: FormFields
     if file.is_empty() {
         form.reject("file", "choose a CSV file that is not empty");
     }
+
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
     let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
-        Ok((authorised_dry_run(admin, &accounts, &operator, &file, &options)?, file, options))
+        let report = authorised_dry_run(admin, &accounts, &operator, &file, &options)?;
+        Ok((report, file, options))
     };
     let Some((mut report, file, options)) = attempt(viewer, &mut form, check).await? else {
-        return page(waiting, viewer, form, None);
+        return page(pending, viewer, form, None);
     };
+
     report.accounts.truncate(LISTED_MAX);
     let previews = assets::preview(viewer, std::mem::take(&mut report.products)).await?;
-    let ticket = waiting.files.put(viewer.account.id, (file, options));
+    let ticket = pending.files.put(viewer.account.id, (file, options));
     render(&DryRunPage { page: viewer.page(navigation::ACCOUNTS, "Dry run of the import"), report, previews, ticket })
 }
 
-async fn import(waiting: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
+/// Imports the file of a confirmed dry run, and keeps the new API keys for one download.
+async fn import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
-    if waiting.keys.ticket(&operator.id).is_some() {
+
+    // An operator has one slot for keys, so a second import would overwrite keys that cannot be shown again.
+    if pending.keys.ticket(&operator.id).is_some() {
         form.reject("", "Download the keys of your last import first.");
-        return page(waiting, viewer, form, None);
+        return page(pending, viewer, form, None);
     }
-    let (file, options) = waiting.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
+    let (file, options) = pending.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
         PageError::bad_request("This dry run was already confirmed, or has expired.").hint("Check the file again.")
     })?;
-    let kept = waiting.clone();
+
+    let shared = pending.clone();
     // Store the keys from the blocking thread, which keeps running if the browser disconnects.
     let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
+        // Check again, because accounts may have changed since the dry run.
         authorised_dry_run(admin, &accounts, &operator, &file, &options)?;
         let mut report = admin.import(user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
-            kept.keys.put(operator.id, Zeroizing::new(report.take_keys()));
+            shared.keys.put(operator.id, Zeroizing::new(report.take_keys()));
         }
         Ok(format!("/accounts/import?created={}&updated={}", report.created, report.updated))
     };
+
     match attempt(viewer, &mut form, apply).await? {
-        Some(next) => Ok(Redirect::to(&next).into_response()),
-        None => page(waiting, viewer, form, None),
+        Some(result_path) => Ok(Redirect::to(&result_path).into_response()),
+        None => page(pending, viewer, form, None),
     }
 }
 
@@ -134,16 +145,21 @@ fn authorised_dry_run(
 ) -> Result<ImportReport, AccountError> {
     let options = ImportOptions { dry_run: true, ..options.clone() };
     let report = admin.import(user_number(&operator.id), file.to_vec(), &options)?;
+
     let index = accounts.snapshot();
-    let refusal = report.accounts.iter().find_map(|row| {
-        let reason = obstacle(operator, index.get(&AccountId::parse(row.id.as_deref()?)?)?)?;
-        Some(AccountError::Invalid(format!("line {}: {reason}", row.line)))
-    });
-    refusal.map_or(Ok(report), Err)
+    for row in &report.accounts {
+        if let Some(id) = row.id.as_deref().and_then(AccountId::parse)
+            && let Some(account) = index.get(&id)
+            && let Some(reason) = obstacle(operator, account)
+        {
+            return Err(AccountError::Invalid(format!("line {}: {reason}", row.line)));
+        }
+    }
+    Ok(report)
 }
 
-fn page(waiting: &PendingImports, viewer: &Viewer, form: FormFields, done: Option<(u64, u64)>) -> PageResult {
+fn page(pending: &PendingImports, viewer: &Viewer, form: FormFields, done: Option<(u64, u64)>) -> PageResult {
     let page = viewer.page(navigation::ACCOUNTS, "Import constituents");
-    let keys = waiting.keys.ticket(&viewer.account.id);
+    let keys = pending.keys.ticket(&viewer.account.id);
     render_with(form.status(), &ImportPage { page, form, done, keys })
 }

@@ -32,11 +32,11 @@ struct ListPage {
 }
 
 impl ListPage {
-    fn previous(&self) -> usize {
+    fn previous_offset(&self) -> usize {
         self.offset.saturating_sub(ACCOUNTS_PER_PAGE)
     }
 
-    fn end(&self) -> usize {
+    fn end_offset(&self) -> usize {
         self.offset + self.accounts.len()
     }
 }
@@ -56,26 +56,34 @@ pub(super) async fn export(viewer: Viewer, Form { fields, .. }: Form) -> PageRes
     Ok(file_response("constituents.csv", CSV, table))
 }
 
+/// Renders one page of the accounts that match the form. Only operators see any accounts.
 async fn list(viewer: Viewer, form: FormFields) -> PageResult {
     let page = viewer.page(navigation::ACCOUNTS, "Accounts");
-    let mut shown = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
-    if viewer.may_act() {
-        let admin = admin(&viewer);
-        let filter = shown.form.text("filter");
-        let query = AccountQuery {
-            search: shown.form.optional("search"),
-            kind: serde_json::from_value::<AccountKind>(filter.into()).ok(),
-            expiring_days: (filter == "expiring").then_some(KEY_WARN_DAYS),
-            offset: shown.form.text("offset").parse().unwrap_or(0),
-            limit: Some(ACCOUNTS_PER_PAGE),
-        };
-        shown.offset = query.offset;
-        let found = viewer.blocking(move || Ok(admin.find(&query))).await?;
-        let index = viewer.context().accounts.snapshot();
-        let now = shown.page.now;
-        let accounts = found.accounts.iter().filter_map(|account| index.get(&AccountId::parse(&account.id)?));
-        shown.accounts = accounts.map(|account| AccountRow::new(account, now)).collect();
-        shown.total = found.total.unwrap_or_default();
+    let mut template = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
+    if !viewer.may_act() {
+        return render(&template);
     }
-    render(&shown)
+
+    let admin = admin(&viewer);
+    let query = parse_query(&template.form);
+    template.offset = query.offset;
+    let matches = viewer.blocking(move || Ok(admin.find(&query))).await?;
+
+    let index = viewer.context().accounts.snapshot();
+    let now = template.page.now;
+    let accounts = matches.accounts.iter().filter_map(|account| index.get(&AccountId::parse(&account.id)?));
+    template.accounts = accounts.map(|account| AccountRow::new(account, now)).collect();
+    template.total = matches.total.unwrap_or_default();
+    render(&template)
+}
+
+fn parse_query(form: &FormFields) -> AccountQuery {
+    let filter = form.text("filter");
+    AccountQuery {
+        search: form.optional("search"),
+        kind: serde_json::from_value::<AccountKind>(filter.into()).ok(),
+        expiring_days: (filter == "expiring").then_some(KEY_WARN_DAYS),
+        offset: form.text("offset").parse().unwrap_or(0),
+        limit: Some(ACCOUNTS_PER_PAGE),
+    }
 }

@@ -37,24 +37,18 @@ struct KeyPage {
 }
 
 impl AccountRow {
+    /// Summarises an account for display, with the state of its API keys at the time `now`.
     pub(super) fn new(account: &Account, now: u64) -> Self {
+        // An account can have several keys during a rotation. The one that lasts longest decides.
         let key_expires = account.keys.iter().map(|key| key.expires).max();
-        let (tone, state) = match key_expires.map(|time| time.0.saturating_sub(now)) {
+        let seconds_left = key_expires.map(|time| time.0.saturating_sub(now));
+        let (tone, state) = match seconds_left {
             _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
             Some(0) => (StatusTone::Bad, "Key expired"),
             Some(1..KEY_WARN_S) => (StatusTone::Warn, "Key expires soon"),
             _ => (StatusTone::Ok, "Active"),
         };
-        let rights = [
-            (true, if account.assistant { "reads as an assistant" } else { "reads" }),
-            (account.contributes, "contributes"),
-            (account.publishes, "publishes"),
-            (account.handles_alerts(), "alerts"),
-            (account.administers, "administers"),
-            (account.need_to_know, "need to know"),
-            (account.cleared, "TLP:RED"),
-        ];
-        let rights: Vec<&str> = rights.into_iter().filter_map(|(has, right)| has.then_some(right)).collect();
+
         Self {
             id: account.id.to_string(),
             name: account.name.clone(),
@@ -70,7 +64,7 @@ impl AccountRow {
             rights: match account.kind {
                 ClientKind::Auditor if account.officer => "proposals only".to_owned(),
                 ClientKind::Auditor => "logs only".to_owned(),
-                _ => rights.join(", "),
+                _ => format_rights(account),
             },
             assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
             tone,
@@ -78,6 +72,20 @@ impl AccountRow {
             key_expires,
         }
     }
+}
+
+fn format_rights(account: &Account) -> String {
+    let rights = [
+        (true, if account.assistant { "reads as an assistant" } else { "reads" }),
+        (account.contributes, "contributes"),
+        (account.publishes, "publishes"),
+        (account.handles_alerts(), "alerts"),
+        (account.administers, "administers"),
+        (account.need_to_know, "need to know"),
+        (account.cleared, "TLP:RED"),
+    ];
+    let held: Vec<&str> = rights.into_iter().filter(|(is_held, _)| *is_held).map(|(_, right)| right).collect();
+    held.join(", ")
 }
 
 pub(super) fn admin(viewer: &Viewer) -> AccountAdmin {
@@ -93,6 +101,7 @@ pub(super) async fn attempt<T: Send + 'static>(
     if !form.is_valid() {
         return Ok(None);
     }
+
     let admin = admin(viewer);
     match viewer.blocking(move || Ok(change(&admin))).await? {
         Ok(outcome) => Ok(Some(outcome)),

@@ -39,12 +39,12 @@ pub(super) fn may_disable(operator: &Account, account: &Account) -> bool {
 
 /// The permissions that the operator may grant to this kind of account, as `(form value, label)`.
 pub(super) fn options(operator: &Account, kind: ClientKind) -> Vec<(&'static str, &'static str)> {
-    let is_served = kind == ClientKind::Constituent;
+    let is_constituent = kind == ClientKind::Constituent;
     let all = [
-        (is_served, ("need-to-know", "Need to know: reads TLP:AMBER")),
+        (is_constituent, ("need-to-know", "Need to know: reads TLP:AMBER")),
         (kind == ClientKind::Person && operator.cleared, ("cleared", "Clearance: opens TLP:RED")),
         (true, ("contributes", "Submits events for review")),
-        (is_served, ("administers", "Manages its organisation's accounts")),
+        (is_constituent, ("administers", "Manages its organisation's accounts")),
     ];
     all.into_iter().filter_map(|(is_offered, option)| is_offered.then_some(option)).collect()
 }

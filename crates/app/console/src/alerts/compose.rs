@@ -36,8 +36,10 @@ pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
     new_page(&viewer, form)
 }
 
+/// Sends the alert that an operator has written. If it is refused, shows the form again with the reasons.
 pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
+
     let text = |name| fields.text(name).to_owned();
     let alert = AlertForm {
         id: text("id"),
@@ -56,9 +58,14 @@ pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut field
         groups: fields.all("groups"),
         sensor: None,
     };
-    match alerts.send(&AlertAuthor::in_console(&viewer.account), alert).await {
+
+    let author = AlertAuthor::in_console(&viewer.account);
+    match alerts.send(&author, alert).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
-        Err(error) => reject(&mut fields, error).and_then(|()| new_page(&viewer, fields)),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            new_page(&viewer, fields)
+        }
     }
 }
 
@@ -82,6 +89,7 @@ pub(super) async fn update(State(alerts): Alerts, viewer: Viewer, Path(id): Path
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     };
+
     match alerts.update(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, update).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(error) => reject(&mut fields, error).and_then(|()| update_page(&viewer, entry, fields)),
@@ -94,6 +102,7 @@ pub(super) async fn clear(State(alerts): Alerts, viewer: Viewer, Path(id): Path<
     match alerts.clear(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, prose(&fields, "reason")).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(mut error) => {
+            // The service calls the field `note`, and this form calls it `reason`.
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
                 for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
                     fault.field = "reason".into();

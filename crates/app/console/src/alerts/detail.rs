@@ -36,9 +36,9 @@ pub(super) async fn show(
     Path(id): Path<String>,
 ) -> PageResult {
     let id = object_id(&id)?;
-    let listed = alerts.clone();
+    let service = alerts.clone();
     let entry =
-        viewer.read(move |reader| listed.entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
+        viewer.read(move |reader| service.entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
         let page = viewer.page(navigation::ALERTS, entry.title());
         return render(&DetailPage { page, entry, detail: None, map: None, related: Vec::new(), attached: Vec::new() });
@@ -73,14 +73,19 @@ pub(super) async fn acknowledge(
 async fn opened(alerts: Arc<AlertService>, files: AttachmentsExtension, viewer: &Viewer, id: &str) -> PageResult {
     let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
+
     let reading = viewer.read(move |reader| {
         let detail = alerts.show(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
         let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
-        let related = ids.filter_map(|id| present::reference(reader, id).transpose()).collect::<Result<Vec<_>, _>>()?;
+        let mut related = Vec::new();
+        for related_id in ids {
+            related.extend(present::reference(reader, related_id)?);
+        }
         let attached = attachments::about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
         Ok((detail, related, attached))
     });
     let (detail, related, attached) = reading.await?;
+
     let mut map = EuropeMap::new("Map of Europe with the reported position");
     let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoomed());
     detail.entry.title().clone_into(&mut page.title);
@@ -89,22 +94,22 @@ async fn opened(alerts: Arc<AlertService>, files: AttachmentsExtension, viewer: 
 
 impl DetailPage {
     /// Summarises the recipients' acknowledgements, as in `2 of 3 acknowledged`.
-    fn tally(&self) -> String {
+    fn format_acknowledgements(&self) -> String {
         let receipts = self.detail.as_ref().map_or(&[][..], |detail| &detail.receipts);
         let acknowledged = receipts.iter().filter(|receipt| receipt.acknowledged.is_some()).count();
         format!("{acknowledged} of {} acknowledged", receipts.len())
     }
 
-    fn countries(codes: &[String]) -> String {
+    fn format_countries(codes: &[String]) -> String {
         codes.iter().map(text::country).collect::<Vec<_>>().join(", ")
     }
 
-    fn sectors(names: &[String]) -> String {
+    fn format_sectors(names: &[String]) -> String {
         names.iter().map(text::sector_name).collect::<Vec<_>>().join(", ")
     }
 
     /// The reported coordinates. For an area or line, uses the centre.
-    fn position(sensor: &SensorReport) -> Option<String> {
+    fn format_position(sensor: &SensorReport) -> Option<String> {
         let (longitude, latitude) = sensor.geometry.as_ref()?.centre()?;
         let north = if latitude < 0.0 { 'S' } else { 'N' };
         let east = if longitude < 0.0 { 'W' } else { 'E' };
@@ -112,7 +117,7 @@ impl DetailPage {
     }
 
     /// The time between the sender becoming aware of the incident and `time`.
-    fn since_awareness(&self, time: impl text::TemplateInteger) -> Option<String> {
+    fn format_time_since_awareness(&self, time: impl text::TemplateInteger) -> Option<String> {
         let aware_at = self.entry.alert.as_ref()?.aware_at?;
         Some(text::duration(time.whole().saturating_sub(aware_at)))
     }

@@ -43,14 +43,14 @@ async fn draft_page(
     alerts: &Arc<AlertService>,
     viewer: &Viewer,
     alert: String,
-    typed: Option<FormFields>,
+    submitted: Option<FormFields>,
 ) -> PageResult {
     let author = AlertAuthor::in_console(&viewer.account);
     let id = object_id(&alert)?;
     let draft = alerts.prepare_early_warning(&author, id, EarlyWarningForm::default()).await.map_err(page_error)?;
     let prepared =
         || FormFields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
-    let form = typed.unwrap_or_else(prepared);
+    let form = submitted.unwrap_or_else(prepared);
     let page = viewer.page(navigation::ALERTS, "Early warning");
     render_with(form.status(), &DraftPage { page, alert, draft, form })
 }

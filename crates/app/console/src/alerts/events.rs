@@ -61,9 +61,12 @@ impl AlertCountWatcher {
     async fn next(&mut self) -> Option<AlertCountEvent> {
         loop {
             let changed = tokio::time::timeout(SESSION_CHECK, self.changes.changed()).await;
+
+            // The stream ends with the session.
             self.viewer = self.viewer.refreshed().await.ok()??;
             let Ok(changed) = changed else { continue };
             changed.ok()?;
+
             let notice = self.count().await.ok()?;
             if self.told.replace(notice.clone()).as_ref() != Some(&notice) {
                 return Some(notice);
@@ -87,6 +90,7 @@ impl AlertCountWatcher {
             let overdue = escalations.iter().filter(|late| late.entry.acknowledge_by >= Some(since)).count();
             Ok::<_, PageError>((new_alerts + new_messages, overdue))
         });
+
         let (new, overdue) = counting.await?;
         let parts = [(new, "new"), (overdue, "overdue")].into_iter().filter(|(count, _)| *count > 0);
         let text = parts.map(|(count, what)| format!("{count} {what}")).collect::<Vec<_>>().join(", ");

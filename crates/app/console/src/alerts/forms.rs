@@ -76,27 +76,27 @@ pub(crate) fn prose(form: &FormFields, name: &str) -> String {
     form.text(name).replace("\r\n", "\n")
 }
 
-pub(super) fn severities() -> SelectOptions {
+pub(super) fn severity_options() -> SelectOptions {
     Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity))).collect()
 }
 
 /// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
-pub(super) fn kinds() -> SelectOptions {
+pub(super) fn kind_options() -> SelectOptions {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
     kinds.map(|kind| (kind.to_string(), kind_name(*kind))).collect()
 }
 
-pub(crate) fn sectors() -> SelectOptions {
+pub(crate) fn sector_options() -> SelectOptions {
     SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect()
 }
 
 /// The TLP options. The first is empty and displays the text `none`, so that no label is preselected.
-pub(crate) fn labels(none: &str) -> SelectOptions {
+pub(crate) fn tlp_options(none: &str) -> SelectOptions {
     let option = |tlp: Tlp| (tlp.label().trim_start_matches("TLP:").to_lowercase(), tlp.label().to_owned());
     std::iter::once((String::new(), none.to_owned())).chain(Tlp::ALL.map(option)).collect()
 }
 
-pub(super) fn deadlines(default: &str) -> SelectOptions {
+pub(super) fn deadline_options(default: &str) -> SelectOptions {
     let periods = [
         ("", default),
         ("15m", "15 minutes"),

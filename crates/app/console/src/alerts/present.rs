@@ -85,7 +85,7 @@ pub(crate) trait ShowMessage {
 
 impl ShowMessage for MessageEntry {
     fn path(&self) -> String {
-        let request = self.about.as_ref().filter(|_| self.kind == MessageKind::Answer);
+        let request = if self.kind == MessageKind::Answer { self.about.as_ref() } else { None };
         format!("/alerts/requests/{}", request.unwrap_or(&self.id))
     }
 

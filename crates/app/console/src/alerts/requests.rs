@@ -72,6 +72,7 @@ pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut field
         to: fields.all("to"),
         all_holders: false,
     };
+
     match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
         Err(error) => reject(&mut fields, error).and_then(|()| ask_page(&viewer, fields)),
@@ -85,6 +86,7 @@ pub(super) async fn thread(State(alerts): Alerts, viewer: Viewer, Path(id): Path
 pub(super) async fn answer(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
+
     let kind = MessageKind::Answer.to_string();
     let about = object_id(&id)?.hyphenated();
     let text = prose(&fields, "text");
@@ -92,6 +94,7 @@ pub(super) async fn answer(State(alerts): Alerts, viewer: Viewer, Path(id): Path
     let to = fields.all("to");
     let all_holders = fields.has("all_holders", "yes");
     let message = MessageForm { kind, about: about.clone(), text, label, to, unit: String::new(), all_holders };
+
     match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent, format!("/alerts/requests/{about}")),
         Err(error) => {
@@ -112,15 +115,20 @@ async fn thread_page(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form:
     let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
     let context = viewer.context().clone();
+
     let read = viewer.read(move |reader| {
         let messages = alerts.thread(&reader.with_red(), &id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
-        let subject = first.about.as_deref().map(|about| present::reference(reader, about)).transpose()?.flatten();
+        let subject = match &first.about {
+            Some(about) => present::reference(reader, about)?,
+            None => None,
+        };
         let holding = present::holding(&context, reader, &first)?;
         Ok((first, messages, subject, holding))
     });
     let (first, messages, subject, holding) = read.await?;
+
     page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
     render_with(form.status(), &ThreadPage { page, first, messages, subject, holding, form })
 }

@@ -31,47 +31,47 @@ impl askama::filters::HtmlSafe for NotesCard {}
 
 impl NotesCard {
     /// TLP:RED notes are only announced.
-    pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
+    pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, object: &AuthorisedView) -> Result<Self, PageError> {
         let hub = &viewer.context().hub;
-        let id = shown.handle().object.uuid;
+        let id = object.handle().object.uuid;
         let list = notes(hub, reader, &id)?;
-        let is_content = !shown.handle().is_reference() && !is_annotation_event(&id);
+        let is_content = !object.handle().is_reference() && !is_annotation_event(&id);
         Ok(Self {
             page: viewer.page(navigation::CASES, ""),
             about: id.hyphenated(),
             list: list.unwrap_or(NoteList { notes: Vec::new(), more: false }),
             has_closed_red: has_red_notes(reader, &id)?,
-            takes_notes: viewer.may_act() && is_content && shown.grant().kind() == ObjectKind::Intelligence,
-            is_correctable: viewer.may_act() && is_correctable(hub, shown),
+            takes_notes: viewer.may_act() && is_content && object.grant().kind() == ObjectKind::Intelligence,
+            is_correctable: viewer.may_act() && is_correctable(hub, object),
         })
     }
 }
 
 /// Whether the editor can make the next version of an object, which replaces all of it.
-pub(crate) fn is_correctable(hub: &HubInfo, shown: &AuthorisedView) -> bool {
-    let handle = shown.handle();
+pub(crate) fn is_correctable(hub: &HubInfo, object: &AuthorisedView) -> bool {
+    let handle = object.handle();
     handle.origin == hub.id()
         && handle.media_type() == Some(MISP_MEDIA_TYPE)
         && handle.units <= CORRECTABLE_UNITS_MAX
-        && shown.view().share().origin_proof.is_none()
-        && shown.grant().shows_all()
-        && !shown.grant().is_edition()
+        && object.view().share().origin_proof.is_none()
+        && object.grant().shows_all()
+        && !object.grant().is_edition()
         && !is_annotation_event(&handle.object.uuid)
 }
 
 /// The path of the page on which a case, a note or a message is read; `None` for other objects.
-pub(crate) fn own_page(reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Option<String>, PageError> {
-    let id = shown.handle().object.uuid;
+pub(crate) fn own_page(reader: &Reader<'_>, object: &AuthorisedView) -> Result<Option<String>, PageError> {
+    let id = object.handle().object.uuid;
     // Those pages show no values, and any hub can give an event such a UUID.
-    if shown.view().units().of_kind(UnitKind::Attribute).next().is_some() {
+    if object.view().units().of_kind(UnitKind::Attribute).next().is_some() {
         return Ok(None);
     }
-    if is_case(&id) && shown.handle().media_type() == Some(MISP_MEDIA_TYPE) {
+    if is_case(&id) && object.handle().media_type() == Some(MISP_MEDIA_TYPE) {
         return Ok(Some(format!("/cases/{}", id.hyphenated())));
     }
-    if Message::from_view(shown.view()).is_some_and(|message| !message.is_receipt()) {
+    if Message::from_view(object.view()).is_some_and(|message| !message.is_receipt()) {
         return Ok(Some(format!("/alerts/requests/{}", id.hyphenated())));
     }
     let section = |about| if is_case(&about) { "cases" } else { "notes" };
-    Ok(annotated_object(reader, shown)?.map(|about| format!("/{}/{}", section(about), about.hyphenated())))
+    Ok(annotated_object(reader, object)?.map(|about| format!("/{}/{}", section(about), about.hyphenated())))
 }

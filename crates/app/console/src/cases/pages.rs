@@ -93,6 +93,7 @@ async fn show(alerts: Arc<AlertService>, viewer: Viewer, id: &str, red: RedConte
     page
 }
 
+/// Renders a case. Its TLP:RED content is only announced, unless `red` says that the viewer has opened it.
 fn draw_case(
     alerts: &AlertService,
     viewer: &Viewer,
@@ -100,9 +101,14 @@ fn draw_case(
     id: &ObjectUuid,
     red: RedContent,
 ) -> PageResult {
-    let is_red = label(reader, id)?.filter(|_| is_case(id)).ok_or_else(PageError::not_found)? == Tlp::Red;
+    let tlp = label(reader, id)?.ok_or_else(PageError::not_found)?;
+    if !is_case(id) {
+        return Err(PageError::not_found());
+    }
     let detail = alerts.case(&red.reader(reader), id)?;
-    let mut has_red = is_red || has_red_notes(reader, id)?;
+
+    // TLP:RED can be in the case itself, in its notes, or in the notes on one of its objects.
+    let mut has_red = tlp == Tlp::Red || has_red_notes(reader, id)?;
     for object in detail.iter().flat_map(objects) {
         has_red = has_red || has_red_notes(reader, &object_id(&object.id)?)?;
     }
@@ -110,7 +116,12 @@ fn draw_case(
     if detail.is_none() && !has_closed_red {
         return Err(PageError::not_found());
     }
-    let page = viewer.page(navigation::CASES, detail.as_ref().map_or("Opens on request", |it| &it.case.title));
+
+    let title = match &detail {
+        Some(detail) => detail.case.title.as_str(),
+        None => "Opens on request",
+    };
+    let page = viewer.page(navigation::CASES, title);
     render(&CasePage { page, about: id.hyphenated(), detail, has_closed_red })
 }
 
@@ -151,8 +162,11 @@ impl CasePage {
     }
 
     /// The countries of the hubs that have written something.
-    fn contributors(&self) -> String {
-        let hubs = self.detail.iter().flat_map(|it| it.timeline.iter().map(|entry| &entry.from).chain([&it.case.from]));
+    fn format_contributors(&self) -> String {
+        let hubs = self
+            .detail
+            .iter()
+            .flat_map(|detail| detail.timeline.iter().map(|entry| &entry.from).chain([&detail.case.from]));
         Vec::from_iter(BTreeSet::from_iter(hubs.map(|hub| hub.country_name()))).join(", ")
     }
 }

@@ -71,80 +71,113 @@ impl Advisory {
     pub(super) fn new(document: &Value) -> Self {
         let mut tree = ProductTree::default();
         tree.add(document.get("product_tree").unwrap_or(&Value::Null));
+
+        let mut references = Vec::new();
+        for reference in list(document, "/document/references").iter().take(ITEMS_MAX) {
+            references.push((read_name(reference, "/summary"), read_name(reference, "/url")));
+        }
+
+        let mut vulnerabilities: Vec<Vulnerability> =
+            list(document, "/vulnerabilities").iter().map(|item| Vulnerability::new(item, &tree)).collect();
+        // The highest score comes first, and a vulnerability without a score last.
+        vulnerabilities.sort_by(|a, b| b.cvss.unwrap_or(-1.0).total_cmp(&a.cvss.unwrap_or(-1.0)));
+
+        Self { facts: Self::parse_facts(document), notes: Self::parse_notes(document), references, vulnerabilities }
+    }
+
+    fn parse_facts(document: &Value) -> Vec<(&'static str, String)> {
         let day = |pointer: &str| text(document, pointer).chars().take(10).collect::<String>();
-        let name = |pointer: &str| shortened(text(document, pointer), NAME_CHARS_MAX);
         let facts = [
-            ("Advisory", name("/document/tracking/id")),
-            ("Severity", label(name("/document/aggregate_severity/text"))),
-            ("Status", label(name("/document/tracking/status"))),
+            ("Advisory", read_name(document, "/document/tracking/id")),
+            ("Severity", label(read_name(document, "/document/aggregate_severity/text"))),
+            ("Status", label(read_name(document, "/document/tracking/status"))),
             ("Published", day("/document/tracking/initial_release_date")),
             ("Revised", day("/document/tracking/current_release_date")),
         ];
+        facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+    }
+
+    /// Returns the notes other than disclaimers, with summaries first.
+    fn parse_notes(document: &Value) -> Vec<CollapsibleText> {
         let mut notes: Vec<&Value> = list(document, "/document/notes").iter().collect();
         notes.retain(|note| text(note, "/category") != "legal_disclaimer");
         notes.sort_by_key(|note| text(note, "/category") != "summary");
-        let note = |note: &Value| CollapsibleText::new(text(note, "/title"), text(note, "/text"));
-        let reference = |it: &Value| ["/summary", "/url"].map(|key| shortened(text(it, key), NAME_CHARS_MAX)).into();
-        let vulnerabilities = list(document, "/vulnerabilities").iter().map(|it| Vulnerability::new(it, &tree));
-        let mut vulnerabilities: Vec<Vulnerability> = vulnerabilities.collect();
-        vulnerabilities.sort_by(|a, b| b.cvss.unwrap_or(-1.0).total_cmp(&a.cvss.unwrap_or(-1.0)));
-        Self {
-            facts: facts.into_iter().filter(|(_, value)| !value.is_empty()).collect(),
-            notes: notes.into_iter().take(ITEMS_MAX).map(note).collect(),
-            references: list(document, "/document/references").iter().take(ITEMS_MAX).map(reference).collect(),
-            vulnerabilities,
-        }
+        notes.truncate(ITEMS_MAX);
+        notes.into_iter().map(|note| CollapsibleText::new(text(note, "/title"), text(note, "/text"))).collect()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let names =
-            |products: &ProductNameList| products.names.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>();
-        let one = |it: &Vulnerability| {
-            let statuses: usize = it.statuses.iter().map(|(_, _, products)| names(products)).sum();
-            let remedies: usize = it.remediations.iter().map(|one| one.details.len() + names(&one.products)).sum();
-            size_of::<Vulnerability>() + it.summary.len() + statuses + remedies
-        };
-        self.notes.iter().map(CollapsibleText::memory_bytes).chain(self.vulnerabilities.iter().map(one)).sum()
+        let mut bytes: usize = self.notes.iter().map(CollapsibleText::memory_bytes).sum();
+        for vulnerability in &self.vulnerabilities {
+            bytes += size_of::<Vulnerability>() + vulnerability.summary.len();
+            for (_, _, products) in &vulnerability.statuses {
+                bytes += products.memory_bytes();
+            }
+            for remediation in &vulnerability.remediations {
+                bytes += remediation.details.len() + remediation.products.memory_bytes();
+            }
+        }
+        bytes
     }
 }
 
 impl Vulnerability {
+    /// Parses one entry of a CSAF advisory's `vulnerabilities`. `tree` resolves its product ids to names.
     fn new(item: &Value, tree: &ProductTree<'_>) -> Self {
-        let metrics = list(item, "/metrics").iter().filter_map(|metric| metric.get("content"));
-        let scores = list(item, "/scores").iter().chain(metrics).filter_map(|score| {
-            let newest = ["/cvss_v4/baseScore", "/cvss_v3/baseScore", "/cvss_v2/baseScore"];
-            newest.into_iter().find_map(|pointer| score.pointer(pointer)?.as_f64())
-        });
-        let note = |category: &str| list(item, "/notes").iter().find(|note| text(note, "/category") == category);
-        let summary = ["summary", "description", "details"].into_iter().find_map(note);
-        let status = |(name, tone, keys): (&'static str, StatusTone, &[&str])| {
-            let ids = keys.iter().flat_map(|key| list(item, &format!("/product_status/{key}")));
-            (name, tone, tree.products(ids))
-        };
-        let remediation = |it: &Value| {
-            let groups = list(it, "/group_ids").iter().filter_map(|id| tree.groups.get(id.as_str()?).copied());
-            Remediation {
-                kind: label(shortened(text(it, "/category"), NAME_CHARS_MAX)),
-                details: shortened(text(it, "/details"), PARAGRAPH_CHARS_MAX),
-                url: shortened(text(it, "/url"), NAME_CHARS_MAX),
-                products: tree.products(list(it, "/product_ids").iter().chain(groups.flatten())),
+        let mut statuses = Vec::new();
+        for (name, tone, keys) in STATUSES {
+            let product_ids = keys.iter().flat_map(|key| list(item, &format!("/product_status/{key}")));
+            let products = tree.products(product_ids);
+            if products.total > 0 {
+                statuses.push((name, tone, products));
             }
-        };
+        }
+
+        // The vendor's fixes come first, so that they are the last to be cut from a long list.
         let mut remediations: Vec<&Value> = list(item, "/remediations").iter().collect();
-        remediations.sort_by_key(|it| text(it, "/category") != "vendor_fix");
-        let titles = ["/title", "/cwe/name", "/cwes/0/name"].map(|pointer| text(item, pointer));
-        let title = titles.into_iter().find(|title| !title.is_empty());
+        remediations.sort_by_key(|entry| text(entry, "/category") != "vendor_fix");
+        let remediations_omitted = remediations.len().saturating_sub(ITEMS_MAX);
+        remediations.truncate(ITEMS_MAX);
+
         let cve = text(item, "/cve");
         Self {
-            cve: (!cve.is_empty()).then(|| shortened(cve, NAME_CHARS_MAX)),
-            title: shortened(title.filter(|title| *title != cve).unwrap_or_default(), NAME_CHARS_MAX),
-            summary: shortened(summary.map_or("", |note| text(note, "/text")), PARAGRAPH_CHARS_MAX),
-            cvss: scores.max_by(f64::total_cmp),
+            cve: if cve.is_empty() { None } else { Some(shortened(cve, NAME_CHARS_MAX)) },
+            title: shortened(Self::find_title(item, cve), NAME_CHARS_MAX),
+            summary: shortened(Self::find_summary(item), PARAGRAPH_CHARS_MAX),
+            cvss: Self::find_highest_score(item),
             is_stated_exploited: !list(item, "/first_known_exploitation_dates").is_empty(),
-            statuses: STATUSES.into_iter().map(status).filter(|(_, _, products)| products.total > 0).collect(),
-            remediations_omitted: remediations.len().saturating_sub(ITEMS_MAX),
-            remediations: remediations.into_iter().take(ITEMS_MAX).map(remediation).collect(),
+            statuses,
+            remediations_omitted,
+            remediations: remediations.into_iter().map(|entry| Remediation::new(entry, tree)).collect(),
         }
+    }
+
+    /// Returns the title, or else the name of the weakness. Empty if it would only repeat the CVE ID.
+    fn find_title<'v>(item: &'v Value, cve: &str) -> &'v str {
+        let titles = ["/title", "/cwe/name", "/cwes/0/name"].map(|pointer| text(item, pointer));
+        match titles.into_iter().find(|title| !title.is_empty()) {
+            Some(title) if title != cve => title,
+            _ => "",
+        }
+    }
+
+    fn find_summary(item: &Value) -> &str {
+        for category in ["summary", "description", "details"] {
+            if let Some(note) = list(item, "/notes").iter().find(|note| text(note, "/category") == category) {
+                return text(note, "/text");
+            }
+        }
+        ""
+    }
+
+    /// Returns the highest CVSS base score. CSAF 2.0 has them in `scores`, and 2.1 in `metrics`.
+    fn find_highest_score(item: &Value) -> Option<f64> {
+        let metrics = list(item, "/metrics").iter().filter_map(|metric| metric.get("content"));
+        let scores = list(item, "/scores").iter().chain(metrics).filter_map(|score| {
+            let newest_first = ["/cvss_v4/baseScore", "/cvss_v3/baseScore", "/cvss_v2/baseScore"];
+            newest_first.into_iter().find_map(|pointer| score.pointer(pointer)?.as_f64())
+        });
+        scores.max_by(f64::total_cmp)
     }
 
     /// The score and its rating on the CVSS 3 and 4 severity scale.
@@ -157,6 +190,24 @@ impl Vulnerability {
             _ => (StatusTone::Idle, "Low"),
         };
         Some((tone, format!("CVSS {score:.1} {name}")))
+    }
+}
+
+impl Remediation {
+    fn new(entry: &Value, tree: &ProductTree<'_>) -> Self {
+        let groups = list(entry, "/group_ids").iter().filter_map(|id| tree.groups.get(id.as_str()?).copied());
+        Self {
+            kind: label(read_name(entry, "/category")),
+            details: shortened(text(entry, "/details"), PARAGRAPH_CHARS_MAX),
+            url: read_name(entry, "/url"),
+            products: tree.products(list(entry, "/product_ids").iter().chain(groups.flatten())),
+        }
+    }
+}
+
+impl ProductNameList {
+    fn memory_bytes(&self) -> usize {
+        self.names.iter().map(|name| size_of::<String>() + name.len()).sum()
     }
 }
 
@@ -181,6 +232,11 @@ impl<'d> ProductTree<'d> {
         let shown = names.iter().take(PRODUCTS_MAX).map(|name| shortened(name, NAME_CHARS_MAX));
         ProductNameList { names: shown.collect(), total: names.len() }
     }
+}
+
+/// Reads a name or URL, cut to the length that the page shows.
+fn read_name(value: &Value, pointer: &str) -> String {
+    shortened(text(value, pointer), NAME_CHARS_MAX)
 }
 
 fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {

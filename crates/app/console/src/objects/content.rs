@@ -1,5 +1,6 @@
 //! Presents an object according to its type: report, advisory, rule file or event batch.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use cresset_analysis::exploited::{ExploitedListStore, VulnerabilityCatalogue};
@@ -106,11 +107,11 @@ impl ObjectPageKind {
 }
 
 impl ObjectOverview {
-    fn new(context: &GatewayContext, shown: &AuthorisedView, kind: ObjectPageKind) -> Self {
-        let schema = units::schema(context, shown);
-        let view = shown.view();
+    fn new(context: &GatewayContext, object: &AuthorisedView, kind: ObjectPageKind) -> Self {
+        let schema = units::schema(context, object);
+        let view = object.view();
         let document =
-            (kind == ObjectPageKind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
+            if kind == ObjectPageKind::Advisory { context.access.formats().rebuild(view).ok() } else { None };
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
         Self {
             outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.lists(unit)),
@@ -123,37 +124,69 @@ impl ObjectOverview {
         self.advisory.as_ref().map_or(self.outline.descriptions.as_slice(), |advisory| &advisory.notes)
     }
 
+    fn vulnerabilities(&self) -> &[Vulnerability] {
+        match &self.advisory {
+            Some(advisory) => &advisory.vulnerabilities,
+            None => &[],
+        }
+    }
+
+    /// Creates the pager for the list that a page of this `kind` shows.
+    fn create_pager(&self, kind: ObjectPageKind, unit_count: usize, request: &ObjectRequest) -> Pager {
+        let listed_count = self.outline.listed.len();
+        let (total, per_page) = match kind {
+            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {
+                (listed_count, INDICATORS_PER_PAGE)
+            }
+            ObjectPageKind::Advisory => (self.vulnerabilities().len(), VULNERABILITIES_PER_PAGE),
+            ObjectPageKind::Rules => (listed_count, RULES_PER_PAGE),
+            ObjectPageKind::Other => return Pager::new(&request.fields, unit_count, request.opens_red),
+        };
+        Pager::of(&request.fields, total, per_page, request.opens_red)
+    }
+
+    /// Returns one page of the advisory's vulnerabilities. Exploited ones come first, regardless of severity.
+    fn list_vulnerabilities(
+        &self,
+        catalogue: &VulnerabilityCatalogue,
+        now: UnixSeconds,
+        range: Range<usize>,
+    ) -> Vec<(Vulnerability, ExploitationNote)> {
+        let mut rated = Vec::new();
+        for vulnerability in self.vulnerabilities() {
+            rated.push((vulnerability, ExploitationNote::new(catalogue, vulnerability, now)));
+        }
+        rated.sort_by_key(|(_, exploitation)| !exploitation.is_known);
+
+        let on_page = rated.into_iter().skip(range.start).take(range.len());
+        on_page.map(|(vulnerability, exploitation)| (vulnerability.clone(), exploitation)).collect()
+    }
+
     pub(super) fn has_summary(&self) -> bool {
         !self.descriptions().is_empty() || !self.outline.names.is_empty()
     }
 }
 
 impl PagedObjectContent {
+    /// Builds the requested page of an object's content, in the layout for its media type.
     pub(super) fn new(
         viewer: &Viewer,
         reader: &Reader<'_>,
-        shown: &AuthorisedView,
+        object: &AuthorisedView,
         request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let (kind, _) = ObjectPageKind::of(&shown.view().share().media_type);
-        let all = shown.view().units();
-        let overview = reader.memoise(shown.grant(), || ObjectOverview::new(context, shown, kind));
+        let (kind, _) = ObjectPageKind::of(&object.view().share().media_type);
+        let all_units = object.view().units();
+        let overview = reader.memoise(object.grant(), || ObjectOverview::new(context, object, kind));
+
+        // The plain list of units is shown on request, and for an advisory that cannot be parsed.
         let is_unreadable = kind == ObjectPageKind::Advisory && overview.advisory.is_none();
         let kind = if request.as_parts || is_unreadable { ObjectPageKind::Other } else { kind };
-        let vulnerabilities = overview.advisory.as_ref().map(|it| it.vulnerabilities.as_slice()).unwrap_or_default();
-        let listed = &overview.outline.listed;
-        let paged = |total, per_page| Pager::of(&request.fields, total, per_page, request.opens_red);
-        let pager = match kind {
-            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {
-                paged(listed.len(), INDICATORS_PER_PAGE)
-            }
-            ObjectPageKind::Advisory => paged(vulnerabilities.len(), VULNERABILITIES_PER_PAGE),
-            ObjectPageKind::Rules => paged(listed.len(), RULES_PER_PAGE),
-            ObjectPageKind::Other => Pager::new(&request.fields, all.len(), request.opens_red),
-        };
+
+        let pager = overview.create_pager(kind, all_units.len(), request);
         let range = pager.range();
-        let positions = listed.get(pager.range()).unwrap_or_default();
+        let positions = overview.outline.listed.get(pager.range()).unwrap_or_default();
         let mut content = Self {
             kind,
             overview: overview.clone(),
@@ -163,27 +196,24 @@ impl PagedObjectContent {
             rules: Vec::new(),
             parts: Vec::new(),
         };
+
+        // Fill only the list that this layout shows.
         match kind {
-            ObjectPageKind::Report => content.indicators = rows::rows(context, reader, shown, positions)?,
+            ObjectPageKind::Report => content.indicators = rows::rows(context, reader, object, positions)?,
             ObjectPageKind::Events => {
-                content.indicators = rows::rows(context, reader, shown, positions)?;
-                rows::add_events(context, shown, &mut content.indicators);
+                content.indicators = rows::rows(context, reader, object, positions)?;
+                rows::add_events(context, object, &mut content.indicators);
             }
             ObjectPageKind::Advisory => {
                 let catalogue = request.exploited.catalogue()?;
-                let now = context.hub.now();
-                let mut rated =
-                    Vec::from_iter(vulnerabilities.iter().map(|it| (it, ExploitationNote::new(&catalogue, it, now))));
-                // List exploited vulnerabilities first, regardless of severity.
-                rated.sort_by_key(|(_, exploitation)| !exploitation.is_known);
-                let on_page = rated.into_iter().skip(range.start).take(range.len());
-                content.vulnerabilities = on_page.map(|(it, exploitation)| (it.clone(), exploitation)).collect();
+                content.vulnerabilities = overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
             }
             ObjectPageKind::Rules => {
-                content.rules = all.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
+                content.rules =
+                    all_units.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
             }
             ObjectPageKind::File => {}
-            ObjectPageKind::Other => content.parts = units::rows(context, shown, range),
+            ObjectPageKind::Other => content.parts = units::rows(context, object, range),
         }
         Ok(content)
     }

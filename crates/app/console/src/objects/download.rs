@@ -28,8 +28,8 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
     let id = object_id(&uuid)?;
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
-        let shown = reader.get(&id)?;
-        shown.map(|shown| file(context.access.formats(), shown, request.text("as"))).transpose()
+        let Some(object) = reader.get(&id)? else { return Ok(None) };
+        file(context.access.formats(), object, request.text("as")).map(Some)
     });
     let Some((name, content)) = read.await? else {
         pad_latency(started).await;
@@ -40,24 +40,33 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
 }
 
 /// Returns the file name, prefixed with the strictest TLP, and the content. An empty `format` keeps the object's format.
-fn file(formats: &Formats, shown: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
-    let tlp = shown.grant().strictest_tlp();
-    let stored = shown.handle().stored;
-    let media_type = shown.view().share().media_type.clone();
-    let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), shown.handle().object.uuid.hyphenated());
+fn file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
+    let tlp = object.grant().strictest_tlp();
+    let stored = object.handle().stored;
+    let media_type = object.view().share().media_type.clone();
+    let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), object.handle().object.uuid.hyphenated());
+
     // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
-    let own = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
-    if let Some(format) = Some(format).filter(|format| !format.is_empty()).or(own) {
-        let conversion = converted(formats, shown.into_view(), stored, format)?;
+    let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
+    let target_format = if format.is_empty() { own_format } else { Some(format) };
+    if let Some(format) = target_format {
+        let conversion = converted(formats, object.into_view(), stored, format)?;
         return Ok((format!("{stem}.{format}.json"), conversion.native.to_string().into_bytes()));
     }
-    let Some((kind, extension, comment)) = FILES.into_iter().find(|(kind, ..)| kind.media_type() == media_type) else {
-        let document = formats.rebuild(shown.view()).map_err(|error| PageError::internal(&error))?;
+
+    // Anything but a rule file or a plain file is rebuilt as a JSON document.
+    let Some((kind, extension, comment_prefix)) = FILES.into_iter().find(|(kind, ..)| kind.media_type() == media_type)
+    else {
+        let document = formats.rebuild(object.view()).map_err(|error| PageError::internal(&error))?;
         return Ok((format!("{stem}.{}.json", short_name(&media_type)), document));
     };
-    let content = file_of(kind, shown.view().units()).filter(|content| !content.is_empty());
+    let content = file_of(kind, object.view().units()).filter(|content| !content.is_empty());
     let content = content.ok_or_else(PageError::not_found)?;
-    let Some(comment) = comment else { return Ok((format!("{stem}.{extension}"), content)) };
+
+    // A rule file gets its TLP as a comment in the first line. A byte order mark would then be misplaced, so drop
+    // it.
+    let Some(comment_prefix) = comment_prefix else { return Ok((format!("{stem}.{extension}"), content)) };
     let rules = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&content);
-    Ok((format!("{stem}.{extension}"), [format!("{comment} {}\n\n", tlp.label()).as_bytes(), rules].concat()))
+    let header = format!("{comment_prefix} {}\n\n", tlp.label());
+    Ok((format!("{stem}.{extension}"), [header.as_bytes(), rules].concat()))
 }

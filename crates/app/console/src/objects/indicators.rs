@@ -37,41 +37,56 @@ pub(super) struct IntelMqEventDetails {
     pub(super) values: Vec<String>,
 }
 
-/// Builds rows for the units at `positions`, which must be in ascending order.
+/// Builds rows for the units at `positions`, and scores those that are indicators for detection.
+///
+/// `positions` must be in ascending order.
 pub(super) fn rows(
     context: &GatewayContext,
     reader: &Reader<'_>,
-    shown: &AuthorisedView,
+    object: &AuthorisedView,
     positions: &[usize],
 ) -> Result<Vec<IndicatorRow>, StoreError> {
-    let row = |unit| IndicatorRow { unit, score: None, verdict: String::new(), is_reported: false, event: None };
-    let mut rows: Vec<IndicatorRow> = units::at(context, shown, positions).into_iter().map(row).collect();
-    let mut by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
+    let mut rows = Vec::new();
+    for unit in units::at(context, object, positions) {
+        rows.push(IndicatorRow { unit, score: None, verdict: String::new(), is_reported: false, event: None });
+    }
+    let mut rows_by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
+
     // A unit is at most one indicator, so the rest of a large object need not be read.
-    let all = indicators(units::schema(context, shown), shown.view()).take(positions.last().map_or(0, |at| at + 1));
-    let on_page: Vec<Indicator> = all.filter(|it| it.to_detect && by_uuid.contains_key(&it.uuid)).collect();
+    let page_end = positions.last().map_or(0, |position| position + 1);
+    let on_page: Vec<Indicator> = indicators(units::schema(context, object), object.view())
+        .take(page_end)
+        .filter(|indicator| indicator.to_detect && rows_by_uuid.contains_key(&indicator.uuid))
+        .collect();
+
     let false_positives = context.sightings.false_positives()?;
-    let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
-    for (indicator, decision) in on_page.iter().zip(detector.decide_each(Some(shown.handle()), &on_page)?) {
-        let Some(row) = by_uuid.get_mut(&indicator.uuid) else { continue };
+    let assessor = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
+    let decisions = assessor.decide_each(Some(object.handle()), &on_page)?;
+
+    for (indicator, decision) in on_page.iter().zip(decisions) {
+        let Some(row) = rows_by_uuid.get_mut(&indicator.uuid) else { continue };
         row.is_reported = !false_positives.sightings_of(reader, indicator).is_empty();
-        row.score = decision.is_fit().then_some(decision.score);
-        row.verdict = match (decision.is_fit(), decision.assessment.hubs) {
-            (false, _) => format!("Not for detection: {decision}"),
-            (true, 0 | 1) => String::new(),
-            (true, _) => format!("Reported by {}", decision.assessment.reporters()),
-        };
+        if !decision.is_fit() {
+            row.verdict = format!("Not for detection: {decision}");
+            continue;
+        }
+
+        row.score = Some(decision.score);
+        if decision.assessment.hubs > 1 {
+            row.verdict = format!("Reported by {}", decision.assessment.reporters());
+        }
     }
     Ok(rows)
 }
 
 /// Adds the IntelMQ event details to the rows of a batch.
-pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows: &mut [IndicatorRow]) {
+pub(super) fn add_events(context: &GatewayContext, object: &AuthorisedView, rows: &mut [IndicatorRow]) {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
     let range = first.unit.position..last.unit.position + EVENT_UNITS_MAX;
-    let schema = units::schema(context, shown);
+    let schema = units::schema(context, object);
     let mut rows: BTreeMap<[u8; 16], _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?.0, row))).collect();
-    for unit in shown.view().units().at(range) {
+
+    for unit in object.view().units().at(range) {
         let Some(PathStep::Uuid(id)) = unit.attributes.first().and_then(|field| field.path.get(1)) else { continue };
         let Some(row) = rows.get_mut(id) else { continue };
         if unit.uuid.is_some() {

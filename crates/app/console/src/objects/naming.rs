@@ -26,14 +26,18 @@ impl TitledObject {
         let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
         let tlp = grant.strictest_tlp();
-        let quiet = reader.for_related_objects();
-        let open = if tlp == Tlp::Red { quiet.superseded_grant(&handle)? } else { Some(grant) };
-        let title = match &open {
-            Some(open) => quiet.describe(&handle, open)?.title.filter(|it| !it.is_empty()).unwrap_or(UNTITLED),
+        let reader_without_red = reader.for_related_objects();
+        let title_grant = if tlp == Tlp::Red { reader_without_red.superseded_grant(&handle)? } else { Some(grant) };
+        let title = match &title_grant {
+            Some(title_grant) => reader_without_red
+                .describe(&handle, title_grant)?
+                .title
+                .filter(|title| !title.is_empty())
+                .unwrap_or(UNTITLED),
             None if handle.is_withdrawn => "TLP:RED object",
             None => CLOSED,
         };
-        let title = mark_exercise(title, open.as_ref().is_some_and(ReadGrant::shows_exercise));
+        let title = mark_exercise(title, title_grant.as_ref().is_some_and(ReadGrant::shows_exercise));
         Ok(Some(Self { title, handle, tlp }))
     }
 }
@@ -41,6 +45,8 @@ impl TitledObject {
 /// The country of the hub that published an object, unless policy withholds it.
 pub(super) fn origin(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> String {
     let snapshot = hub.membership();
-    let origin = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous());
-    origin.map_or_else(|| "Not named".to_owned(), |origin| country(origin.country))
+    match snapshot.roster.hub(&handle.origin) {
+        Some(origin) if !grant.is_anonymous() => country(origin.country),
+        _ => "Not named".to_owned(),
+    }
 }

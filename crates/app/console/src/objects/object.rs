@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect};
+use axum::response::{IntoResponse, Redirect, Response};
 use cresset_analysis::exploited::ExploitedListStore;
 use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
+use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
@@ -16,7 +17,7 @@ use cresset_hub::publish::queued;
 use cresset_hub::text::{UNDATED, day, days};
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render};
 use tokio::time::Instant;
@@ -100,109 +101,130 @@ async fn page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult 
     let started = Instant::now();
     let id = object_id(uuid)?;
     let person = viewer.clone();
-    let read = viewer.read(move |reader| {
-        let Some(handle) = reader.current(&id)? else { return Ok(None) };
-        let with_red = reader.with_red();
-        let Some(grant) = with_red.visibility(&handle)?.grant() else { return Ok(None) };
-        if handle.media_type() == Some(ALERT_MEDIA_TYPE) && !request.as_parts {
-            return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
-        }
-        let has_red = grant.strictest_tlp() == Tlp::Red;
-        if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !request.as_parts && !has_red {
-            return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
-        }
-        let request = ObjectRequest { opens_red: has_red && request.opens_red, ..request };
-        let shown = if request.opens_red { with_red.open(&handle)? } else { reader.open(&handle)? };
-        let overview = shown.as_ref().filter(|_| !request.as_parts);
-        if let Some(path) =
-            overview.filter(|_| !request.opens_red).map(|it| own_page(reader, it)).transpose()?.flatten()
-        {
-            return Ok(Some(Redirect::to(&path).into_response()));
-        }
-        let notes = overview.map(|shown| NotesCard::new(&person, reader, shown)).transpose()?;
-        let reader = if request.opens_red { &with_red } else { reader };
-        let related =
-            shown.as_ref().filter(|_| !request.as_parts).map(|shown| RelatedObjectsCard::new(&person, reader, shown));
-        let related = related.transpose()?;
-        let details = shown.map(|shown| ObjectPageDetails::new(&person, reader, &shown, &request)).transpose()?;
-        let has_closed_red = has_red && !request.opens_red;
-        if !has_closed_red && details.is_none() {
-            return Ok(None);
-        }
-        let page = person.page(SEARCH, details.as_ref().map_or(CLOSED, |details| &details.title));
-        let uuid = id.hyphenated();
-        render(&ObjectPage { page, uuid, as_parts: request.as_parts, has_closed_red, details, related, notes })
-            .map(Some)
-    });
+    let read = viewer.read(move |reader| render_object(&person, reader, &id, request));
     let Some(response) = read.await? else {
+        // The response time must not distinguish a hidden object from an absent one.
         pad_latency(started).await;
         return Err(PageError::not_found());
     };
     Ok(response)
 }
 
+/// Renders an object's page, or redirects to the dedicated page for its type. `None` if the object is absent or hidden.
+fn render_object(
+    viewer: &Viewer,
+    reader: &Reader<'_>,
+    id: &ObjectUuid,
+    mut request: ObjectRequest,
+) -> Result<Option<Response>, PageError> {
+    let Some(handle) = reader.current(id)? else { return Ok(None) };
+    let red_reader = reader.with_red();
+    let Some(grant) = red_reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let has_red = grant.strictest_tlp() == Tlp::Red;
+
+    // Alerts and attachments have their own pages, unless the plain list of parts was requested.
+    let as_parts = request.as_parts;
+    if handle.media_type() == Some(ALERT_MEDIA_TYPE) && !as_parts {
+        return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
+    }
+    if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !as_parts && !has_red {
+        return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
+    }
+
+    // Reading TLP:RED is logged, so it stays closed until the viewer asks for it.
+    request.opens_red &= has_red;
+    let has_closed_red = has_red && !request.opens_red;
+    let content_reader = if request.opens_red { &red_reader } else { reader };
+
+    let mut notes = None;
+    let mut related = None;
+    let mut details = None;
+    if let Some(object) = content_reader.open(&handle)? {
+        if !as_parts {
+            // Cases, notes and messages have their own pages too, but are recognised only once they are open.
+            if !request.opens_red
+                && let Some(path) = own_page(reader, &object)?
+            {
+                return Ok(Some(Redirect::to(&path).into_response()));
+            }
+            notes = Some(NotesCard::new(viewer, reader, &object)?);
+            related = Some(RelatedObjectsCard::new(viewer, content_reader, &object)?);
+        }
+        details = Some(ObjectPageDetails::new(viewer, content_reader, &object, &request)?);
+    }
+
+    let title = match &details {
+        Some(details) => details.title.as_str(),
+        None if has_closed_red => CLOSED,
+        None => return Ok(None),
+    };
+    let page = viewer.page(SEARCH, title);
+    render(&ObjectPage { page, uuid: id.hyphenated(), as_parts, has_closed_red, details, related, notes }).map(Some)
+}
+
 impl ObjectPage {
     /// The page of a topic or a tag.
-    fn url_of(&self, names: &TopicNameList, name: &str) -> String {
+    fn topic_or_tag_url(&self, names: &TopicNameList, name: &str) -> String {
         names.kind.map_or_else(|| self.page.tag_url(name), |kind| self.page.topic_url(kind.name(), name))
     }
 }
 
 impl ObjectPageDetails {
+    /// Collects what the page shows about an opened object: its history, content, provenance and sightings.
     fn new(
         viewer: &Viewer,
         reader: &Reader<'_>,
-        shown: &AuthorisedView,
+        object: &AuthorisedView,
         request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let handle = shown.handle();
-        let grant = shown.grant();
-        let snapshot = context.hub.membership();
-        let logs = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| &hub.logs);
-        let log = logs.and_then(|logs| logs.iter().find(|log| log.id == handle.object.log));
-        let mut versions = Vec::new();
-        for version in reader.versions(&handle.object.uuid)?.into_iter().rev() {
-            if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.superseded_grant(&version)?.is_some() {
-                versions.push(version);
-            }
-        }
+        let handle = object.handle();
+        let grant = object.grant();
+
+        let leaf = locate_leaf(context, object);
+        let versions = list_visible_versions(reader, &handle.object.uuid)?;
         let mut inputs = Vec::new();
         for input in reader.inputs(handle)? {
             inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
         }
-        let schema = units::schema(context, shown);
-        let all = shown.view().units();
-        let media_type = shown.view().share().media_type.as_str();
+
+        let schema = units::schema(context, object);
+        let media_type = object.view().share().media_type.as_str();
         let (kind, what) = ObjectPageKind::of(media_type);
-        let content = PagedObjectContent::new(viewer, reader, shown, request)?;
-        let times = shown.times(schema);
+        let content = PagedObjectContent::new(viewer, reader, object, request)?;
+        let times = object.times(schema);
+
         let witnessed = context.access.anchoring(handle)?;
-        let transferred = reader.transferred(shown)?;
+        let transferred = reader.transferred(object)?;
         let is_local = handle.origin == context.hub.id();
+
         // A direct delivery reveals that the object has TLP:RED parts, and who gets them.
-        let waiting = if is_local && grant.strictest_tlp() == Tlp::Red {
+        let deliveries = if is_local && grant.strictest_tlp() == Tlp::Red {
             context.publisher.still_queued(&handle.object.uuid).map_err(ServiceError::from)?
         } else {
             Vec::new()
         };
+
         Ok(Self {
-            title: units::heading(context, shown),
+            title: units::heading(context, object),
             what,
             may_concern_constituents: kind.may_concern_constituents(),
             tlp: grant.strictest_tlp(),
-            limits: units::object_limits(context, shown),
+            limits: units::object_limits(context, object),
             conversions: if content.overview.has_indicators { conversions(media_type) } else { Vec::new() },
             content,
             observed: times.observed.map(|(first, last)| days(first, last)),
             reported: day(times.reported) + if times.is_undated { UNDATED } else { "" },
-            creator: source_name(schema, all),
-            origin: transferred.map_or_else(|| origin(&context.hub, handle, grant), |from| from.to_string()),
+            creator: source_name(schema, object.view().units()),
+            origin: match transferred {
+                Some(source) => source.to_string(),
+                None => origin(&context.hub, handle, grant),
+            },
             stored: handle.stored,
             is_local,
-            queued: queued::describe(&waiting),
-            is_imported: shown.view().share().origin_proof.is_some(),
-            leaf: log.map(|log| (log.origin.to_string(), handle.object.index.0)),
+            queued: queued::describe(&deliveries),
+            is_imported: object.view().share().origin_proof.is_some(),
+            leaf,
             anchoring: anchoring(witnessed.level),
             witnesses: witnessed.confirmed_by,
             versions,
@@ -211,14 +233,38 @@ impl ObjectPageDetails {
         })
     }
 
-    fn sightings_of(&self, unit: &UnitRow) -> SightingRowCounts {
+    fn sighting_counts(&self, unit: &UnitRow) -> SightingRowCounts {
         unit.uuid.and_then(|uuid| self.sightings.by_unit.get(&uuid).copied()).unwrap_or_default()
     }
 
     /// Whether a unit's marking differs from the page's, which shows the strictest TLP of all units.
-    fn differs(&self, unit: &UnitRow) -> bool {
+    fn has_own_marking(&self, unit: &UnitRow) -> bool {
         unit.tlp != self.tlp || !unit.limits.is_empty()
     }
+}
+
+/// Returns the log origin and leaf index of an object; `None` if they would identify an anonymous publisher.
+fn locate_leaf(context: &GatewayContext, object: &AuthorisedView) -> Option<(String, u64)> {
+    if object.grant().is_anonymous() {
+        return None;
+    }
+
+    let handle = object.handle();
+    let snapshot = context.hub.membership();
+    let hub = snapshot.roster.hub(&handle.origin)?;
+    let log = hub.logs.iter().find(|log| log.id == handle.object.log)?;
+    Some((log.origin.to_string(), handle.object.index.0))
+}
+
+/// Lists the newest versions that are not withdrawn and that the reader may see, newest first.
+fn list_visible_versions(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, PageError> {
+    let mut versions = Vec::new();
+    for version in reader.versions(id)?.into_iter().rev() {
+        if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.superseded_grant(&version)?.is_some() {
+            versions.push(version);
+        }
+    }
+    Ok(versions)
 }
 
 fn anchoring(level: AnchoringLevel) -> (StatusTone, String) {

@@ -64,46 +64,40 @@ pub(super) struct TopicNameList {
 }
 
 impl ObjectPageOutline {
-    /// Reads every unit once.
+    /// Collects an object's descriptions, topics and tags in one pass over its units.
+    ///
+    /// `is_listed` selects the units that get a row on the page.
     pub(super) fn new(schema: &dyn Schema, units: &Units, is_listed: impl Fn(&Unit) -> bool) -> Self {
-        let mut topics = BTreeSet::<Topic>::new();
-        let mut tags = BTreeSet::new();
+        let mut names = NameCollector::default();
         let mut listed = Vec::new();
         let mut descriptions = BTreeMap::new();
-        let mut general = None;
+        let mut first_tlp = None;
+
         for (position, unit) in units.iter().enumerate() {
-            let general = *general.get_or_insert(unit.marking.tlp);
+            // The first unit's TLP stands for the whole object.
+            let object_tlp = *first_tlp.get_or_insert(unit.marking.tlp);
             if schema.is_deleted(&unit) && unit.kind != UnitKind::Container {
                 continue;
             }
-            listed.extend(is_listed(&unit).then_some(position));
-            for passage in topic_passages(schema, &unit) {
-                let named = Topic::all_in(&passage);
-                if passage.place == PassageKind::Tag && named.is_empty() && is_listed_tag(&passage.text) {
-                    tags.insert(passage.text.into_owned());
-                }
-                for topic in named {
-                    // Prefer the longest spelling, which for a technique includes its name.
-                    if topics.get(&topic).is_none_or(|known| known.name.len() < topic.name.len()) {
-                        topics.replace(topic);
-                    }
-                }
+
+            if is_listed(&unit) {
+                listed.push(position);
             }
+            names.add_unit(schema, &unit);
+
             if let Some((rank, mut prose)) = description(&unit) {
-                prose.tlp = Some(unit.marking.tlp).filter(|tlp| *tlp != general);
+                if unit.marking.tlp != object_tlp {
+                    prose.tlp = Some(unit.marking.tlp);
+                }
+                // The map is ordered by rank, so the least general description is the one that is dropped.
                 descriptions.insert((rank, position), prose);
                 if descriptions.len() > DESCRIPTIONS_MAX {
                     descriptions.pop_last();
                 }
             }
         }
-        let of_kind = |kind: TopicKind| {
-            let topics = topics.iter().filter(|topic| topic.kind == kind);
-            TopicNameList::new(Some(kind), topics.map(|topic| topic.name.clone()))
-        };
-        let names = TopicKind::ALL.into_iter().map(of_kind).chain([TopicNameList::new(None, tags.into_iter())]);
-        let names = names.filter(|names| !names.shown.is_empty()).collect();
-        Self { descriptions: descriptions.into_values().collect(), names, listed }
+
+        Self { descriptions: descriptions.into_values().collect(), names: names.into_lists(), listed }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -112,6 +106,42 @@ impl ObjectPageOutline {
         names
             + size_of_val(self.listed.as_slice())
             + self.descriptions.iter().map(CollapsibleText::memory_bytes).sum::<usize>()
+    }
+}
+
+/// The distinct topics of an object, and those of its tags that name no topic.
+#[derive(Default)]
+struct NameCollector {
+    topics: BTreeSet<Topic>,
+    tags: BTreeSet<String>,
+}
+
+impl NameCollector {
+    fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
+        for passage in topic_passages(schema, unit) {
+            let topics = Topic::all_in(&passage);
+            if passage.place == PassageKind::Tag && topics.is_empty() && is_listed_tag(&passage.text) {
+                self.tags.insert(passage.text.into_owned());
+            }
+            for topic in topics {
+                // Prefer the longest spelling, which for a technique includes its name.
+                if self.topics.get(&topic).is_none_or(|known| known.name.len() < topic.name.len()) {
+                    self.topics.replace(topic);
+                }
+            }
+        }
+    }
+
+    /// Returns one list for each kind of topic that occurs, and then the tags.
+    fn into_lists(self) -> Vec<TopicNameList> {
+        let mut lists = Vec::new();
+        for kind in TopicKind::ALL {
+            let topics = self.topics.iter().filter(|topic| topic.kind == kind);
+            lists.push(TopicNameList::new(Some(kind), topics.map(|topic| topic.name.clone())));
+        }
+        lists.push(TopicNameList::new(None, self.tags.into_iter()));
+        lists.retain(|list| !list.shown.is_empty());
+        lists
     }
 }
 
@@ -141,12 +171,12 @@ fn description(unit: &Unit) -> Option<(usize, CollapsibleText)> {
 
 impl CollapsibleText {
     pub(super) fn new(heading: &str, text: &str) -> Self {
-        let (kept, is_cut) = lines(text.trim(), TEXT_CHARS_MAX);
-        let end = match kept.char_indices().nth(LEAD_CHARS_MAX) {
-            Some((at, _)) => kept.get(..at).and_then(|lead| lead.rfind('\n').or(lead.rfind(' '))).unwrap_or(at),
-            None => kept.len(),
+        let (truncated, is_cut) = lines(text.trim(), TEXT_CHARS_MAX);
+        let end = match truncated.char_indices().nth(LEAD_CHARS_MAX) {
+            Some((at, _)) => truncated.get(..at).and_then(|lead| lead.rfind('\n').or(lead.rfind(' '))).unwrap_or(at),
+            None => truncated.len(),
         };
-        let (lead, rest) = kept.split_at(end);
+        let (lead, rest) = truncated.split_at(end);
         let heading = shortened(heading, LEAD_CHARS_MAX);
         Self { heading, lead: lead.trim_end().to_owned(), rest: rest.trim_start().to_owned(), is_cut, tlp: None }
     }
@@ -158,14 +188,14 @@ impl CollapsibleText {
 
 /// Truncates a text, keeping line breaks and indentation. Also returns whether anything was cut.
 pub(super) fn lines(text: &str, chars_max: usize) -> (String, bool) {
-    let kept: String = text.chars().take(chars_max).collect();
-    let lines: Vec<String> = kept.lines().map(|line| clean(&line.replace('\t', "    "))).collect();
-    (lines.join("\n"), kept.len() < text.len())
+    let truncated: String = text.chars().take(chars_max).collect();
+    let lines: Vec<String> = truncated.lines().map(|line| clean(&line.replace('\t', "    "))).collect();
+    (lines.join("\n"), truncated.len() < text.len())
 }
 
 pub(super) fn shortened(text: &str, chars_max: usize) -> String {
-    let (kept, is_cut) = lines(text.trim(), chars_max);
-    kept.replace('\n', " ") + if is_cut { "…" } else { "" }
+    let (truncated, is_cut) = lines(text.trim(), chars_max);
+    truncated.replace('\n', " ") + if is_cut { "…" } else { "" }
 }
 
 impl TopicNameList {

@@ -31,7 +31,8 @@ impl DetectionRuleView {
         let meta = if unit.type_name == "sigma" { sigma_meta(&source) } else { yara_meta(&source) };
         let meta = meta.into_iter().filter(|(_, value)| !value.is_empty()).take(ITEMS_MAX);
         // Skip UUIDs: a rule's id is not an indicator.
-        let values = mentions.split_whitespace().filter(|it| !it.contains('-') || uuid::Uuid::try_parse(it).is_err());
+        let values =
+            mentions.split_whitespace().filter(|word| !word.contains('-') || uuid::Uuid::try_parse(word).is_err());
         Self {
             name: shortened(&name, FIELD_CHARS_MAX),
             tlp: unit.marking.tlp,
@@ -53,22 +54,33 @@ fn yara_meta(source: &str) -> Vec<(&str, String)> {
 }
 
 fn sigma_meta(source: &str) -> Vec<(&str, String)> {
-    let value = |key: &str| {
-        let mut lines = source.lines();
-        let first = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?.trim();
-        let is_text = !first.is_empty();
-        let first = Some(unquoted(first)).filter(|first| !first.starts_with(['|', '>']));
-        let rest = lines.take_while(|line| !line.starts_with(char::is_alphabetic)).map(str::trim);
-        let rest = rest.filter(|line| !line.starts_with('#')).map(|line| unquoted(line.trim_start_matches("- ")));
-        let parts: Vec<&str> = first.into_iter().chain(rest).filter(|part| !part.is_empty()).collect();
-        Some(parts.join(if is_text { " " } else { "; " }))
-    };
     let name = |key: &'static str| match key {
         "logsource" => "log source",
         "falsepositives" => "false positives",
         other => other,
     };
-    SIGMA_KEYS.into_iter().filter_map(|key| Some((name(key), value(key)?))).collect()
+    SIGMA_KEYS.into_iter().filter_map(|key| Some((name(key), read_sigma_value(source, key)?))).collect()
+}
+
+/// Reads the value of a top-level YAML key as one line. The items of a list or map are joined with semicolons.
+fn read_sigma_value(source: &str, key: &str) -> Option<String> {
+    let mut lines = source.lines();
+    let first = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?.trim();
+    let separator = if first.is_empty() { "; " } else { " " };
+
+    // `|` and `>` only announce a block of text.
+    let mut parts = Vec::new();
+    if !unquoted(first).starts_with(['|', '>']) {
+        parts.push(unquoted(first));
+    }
+    for line in lines.take_while(|line| !line.starts_with(char::is_alphabetic)).map(str::trim) {
+        if !line.starts_with('#') {
+            parts.push(unquoted(line.trim_start_matches("- ")));
+        }
+    }
+
+    parts.retain(|part| !part.is_empty());
+    Some(parts.join(separator))
 }
 
 fn unquoted(text: &str) -> &str {

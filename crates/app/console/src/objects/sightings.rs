@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::sightings::{SightingAuthority, SightingReporter, VisibleSighting};
 use cresset_interop::indicator::indicators;
 use cresset_interop::sightings::{Sighting, SightingKind};
@@ -44,78 +45,102 @@ const ACTIONS: [(&str, SightingFormAction); 3] = [
 ];
 
 impl ObjectSightingCounts {
+    /// Counts the sightings and false positives of an object, both by reporting hub and by indicator.
     pub(super) fn new(context: &GatewayContext, visible: Vec<VisibleSighting>) -> Self {
         let snapshot = context.hub.membership();
         let mut tallies = Self::default();
-        for one in visible {
-            let reporter = match &one.reported.reporter {
+
+        for entry in visible {
+            let reporter = match &entry.reported.reporter {
                 SightingReporter::Account { .. } => "This hub".to_owned(),
-                SightingReporter::Hub { hub, .. } => {
-                    let hub = snapshot.roster.hub(hub).filter(|_| one.is_attributable);
-                    hub.map_or_else(|| "Not named".to_owned(), |hub| country(hub.country))
-                }
+                SightingReporter::Hub { hub, .. } => match snapshot.roster.hub(hub) {
+                    Some(hub) if entry.is_attributable => country(hub.country),
+                    _ => "Not named".to_owned(),
+                },
             };
-            let sighting = one.reported.sighting;
+
+            let sighting = entry.reported.sighting;
             let by_reporter = tallies.by_reporter.entry(reporter).or_default();
-            for tally in [by_reporter, tallies.by_unit.entry(sighting.attribute).or_default()] {
+            let by_unit = tallies.by_unit.entry(sighting.attribute).or_default();
+            for tally in [by_reporter, by_unit] {
                 tally.seen += u64::from(sighting.kind == SightingKind::Seen);
                 tally.false_positives += u64::from(sighting.kind == SightingKind::FalsePositive);
                 tally.last = tally.last.max(sighting.seen);
-                tally.is_disputed_here |= is_own_false_positive(&one);
+                tally.is_disputed_here |= is_own_false_positive(&entry);
             }
         }
         tallies
     }
 }
 
-fn is_own_false_positive(one: &VisibleSighting) -> bool {
-    one.reported.authority == SightingAuthority::Hub && one.reported.sighting.kind == SightingKind::FalsePositive
+fn is_own_false_positive(entry: &VisibleSighting) -> bool {
+    entry.reported.authority == SightingAuthority::Hub && entry.reported.sighting.kind == SightingKind::FalsePositive
 }
 
+/// Reports an indicator as seen or as a false positive, or takes a false positive back. Then returns to its row.
 pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
+
+    // The name of the pressed button is the action, and its value is the indicator's UUID.
     let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional(name)?)));
     let (action, attribute) =
         pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))?;
     let event = object_id(&uuid)?;
     let attribute = object_id(&attribute)?;
+
     let context = viewer.context().clone();
     let opens_red = fields.has("open", "yes");
-    let done = viewer.read(move |reader| {
+    let recording = viewer.read(move |reader| {
         let with_red = reader.with_red();
         let reader = if opens_red { &with_red } else { reader };
-        let shown = reader.get(&event)?.ok_or_else(PageError::not_found)?;
-        if !shown.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
+
+        // Only an indicator that the viewer may see can be reported.
+        let object = reader.get(&event)?.ok_or_else(PageError::not_found)?;
+        if !object.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
             return Err(PageError::not_found());
         }
-        let sightings = &context.sightings;
-        let principal = reader.principal();
+
         match action {
             SightingFormAction::Report(kind) => {
                 let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
                 let seen = context.hub.now();
                 let sighting = Sighting { uuid, event, attribute, seen, kind };
-                sightings.report(principal, vec![(sighting, SOURCE.to_owned())])?;
+                context.sightings.report(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
             }
-            SightingFormAction::UndoFalsePositive => {
-                let own = sightings.visible(reader, shown.handle())?.into_iter().filter(is_own_false_positive);
-                for sighting in own.map(|one| one.reported.sighting).filter(|it| it.attribute == attribute) {
-                    sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
-                }
-
-                // The value may have been reported in another object, which may no longer have it.
-                let schema = super::units::schema(&context, &shown);
-                for indicator in indicators(schema, shown.view()).filter(|it| it.uuid == attribute) {
-                    for sighting in sightings.false_positives()?.sightings_of(reader, &indicator) {
-                        sightings.remove_own(principal, &sighting, |uuid| *uuid == sighting)?;
-                    }
-                }
-            }
+            SightingFormAction::UndoFalsePositive => remove_false_positives(&context, reader, &object, attribute)?,
         }
         Ok(())
     });
-    done.await?;
+    recording.await?;
+
     let page = fields.text("page").parse().unwrap_or(1usize);
-    Ok(Redirect::to(&format!("/objects/{}?page={page}#i-{}", event.hyphenated(), attribute.hyphenated()))
-        .into_response())
+    let row_url = format!("/objects/{}?page={page}#i-{}", event.hyphenated(), attribute.hyphenated());
+    Ok(Redirect::to(&row_url).into_response())
+}
+
+/// Removes this hub's own reports that the indicator `attribute` of `object` is a false positive.
+fn remove_false_positives(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    object: &AuthorisedView,
+    attribute: ObjectUuid,
+) -> Result<(), PageError> {
+    let sightings = &context.sightings;
+    let principal = reader.principal();
+
+    for entry in sightings.visible(reader, object.handle())? {
+        let sighting = entry.reported.sighting;
+        if is_own_false_positive(&entry) && sighting.attribute == attribute {
+            sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
+        }
+    }
+
+    // The value may have been reported in another object, which may no longer have it.
+    let schema = super::units::schema(context, object);
+    for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
+        for sighting in sightings.false_positives()?.sightings_of(reader, &indicator) {
+            sightings.remove_own(principal, &sighting, |uuid| *uuid == sighting)?;
+        }
+    }
+    Ok(())
 }

@@ -45,15 +45,15 @@ pub(crate) struct UnitRow {
     pub(crate) limits: Vec<String>,
 }
 
-pub(crate) fn rows(context: &GatewayContext, shown: &AuthorisedView, range: Range<usize>) -> Vec<UnitRow> {
-    at(context, shown, &Vec::from_iter(range.start..range.end.min(shown.view().units().len())))
+pub(crate) fn rows(context: &GatewayContext, object: &AuthorisedView, range: Range<usize>) -> Vec<UnitRow> {
+    at(context, object, &Vec::from_iter(range.start..range.end.min(object.view().units().len())))
 }
 
 /// Builds rows for the units at `positions`, which must be in ascending order.
-pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
-    let schema = schema(context, shown);
-    let units = shown.view().units();
-    let general = object_limits(context, shown);
+pub(super) fn at(context: &GatewayContext, object: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
+    let schema = schema(context, object);
+    let units = object.view().units();
+    let general = object_limits(context, object);
     let row = |position: usize, unit: &Unit| {
         let mut limits = limits(context, &unit.marking);
         limits.retain(|limit| !general.contains(limit));
@@ -62,52 +62,82 @@ pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[
     positions.iter().zip(units.at(positions.iter().copied())).map(|(position, unit)| row(*position, &unit)).collect()
 }
 
-pub(crate) fn heading(context: &GatewayContext, shown: &AuthorisedView) -> String {
-    let title = title(schema(context, shown), shown.view().units());
-    mark_exercise(if title.is_empty() { UNTITLED } else { &title }, shown.grant().shows_exercise())
+pub(crate) fn heading(context: &GatewayContext, object: &AuthorisedView) -> String {
+    let title = title(schema(context, object), object.view().units());
+    mark_exercise(if title.is_empty() { UNTITLED } else { &title }, object.grant().shows_exercise())
 }
 
-pub(crate) fn schema<'c>(context: &'c GatewayContext, shown: &AuthorisedView) -> &'c dyn Schema {
-    context.access.formats().schema(&shown.view().share().media_type)
+pub(crate) fn schema<'c>(context: &'c GatewayContext, object: &AuthorisedView) -> &'c dyn Schema {
+    context.access.formats().schema(&object.view().share().media_type)
 }
 
 /// The whole object's handling restrictions other than TLP.
-pub(crate) fn object_limits(context: &GatewayContext, shown: &AuthorisedView) -> Vec<String> {
-    let container = shown.view().units().of_kind(UnitKind::Container).next();
+pub(crate) fn object_limits(context: &GatewayContext, object: &AuthorisedView) -> Vec<String> {
+    let container = object.view().units().of_kind(UnitKind::Container).next();
     container.map(|unit| limits(context, &unit.marking)).unwrap_or_default()
 }
 
+/// Describes each handling restriction of a marking other than its TLP, such as "only to DE, FR".
 fn limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
-    let list = |names: Vec<String>| if names.is_empty() { "nobody".to_owned() } else { names.join(", ") };
-    let group = |id| context.hub.membership().groups.get(id).map_or("another group".into(), |it| it.name.clone());
-    let role = match marking.identifier_role {
-        Some(IdentifierRole::Victim) => Some("identifies a victim"),
-        Some(IdentifierRole::Bystander) => Some("identifies a bystander"),
-        Some(IdentifierRole::Unknown) => Some("may identify a person"),
-        _ => None,
-    };
-    let allowed = marking.releasable_to.as_ref().map(|to| list(to.iter().map(ToString::to_string).collect()));
-    let excluded = marking.not_releasable_to.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let limits = [
-        marking.exercise.then(|| "exercise".to_owned()),
-        marking.tlp_is_default.then(|| "no TLP stated".to_owned()),
-        (marking.pap != Pap::Amber).then(|| marking.pap.to_string()),
-        role.map(str::to_owned),
-        allowed.map(|to| format!("only to {to}")),
-        (!excluded.is_empty()).then(|| format!("not to {}", list(excluded))),
-        marking.groups.as_ref().map(|groups| format!("only to {}", list(groups.iter().map(group).collect()))),
-        marking.not_before.map(|time| format!("embargo until {}", utc(time))),
-        marking.destroy_by.map(|time| format!("destroy by {}", utc(time))),
-    ];
-    limits.into_iter().flatten().collect()
+    let mut limits = Vec::new();
+
+    // What the content is, and what may be done with it.
+    if marking.exercise {
+        limits.push("exercise".to_owned());
+    }
+    if marking.tlp_is_default {
+        limits.push("no TLP stated".to_owned());
+    }
+    if marking.pap != Pap::Amber {
+        limits.push(marking.pap.to_string());
+    }
+    match marking.identifier_role {
+        Some(IdentifierRole::Victim) => limits.push("identifies a victim".to_owned()),
+        Some(IdentifierRole::Bystander) => limits.push("identifies a bystander".to_owned()),
+        Some(IdentifierRole::Unknown) => limits.push("may identify a person".to_owned()),
+        _ => {}
+    }
+
+    // Who may receive it.
+    if let Some(allowed) = &marking.releasable_to {
+        let names = allowed.iter().map(ToString::to_string).collect();
+        limits.push(format!("only to {}", join_recipients(names)));
+    }
+    if !marking.not_releasable_to.is_empty() {
+        let names = marking.not_releasable_to.iter().map(ToString::to_string).collect();
+        limits.push(format!("not to {}", join_recipients(names)));
+    }
+    if let Some(groups) = &marking.groups {
+        let names = groups.iter().map(|id| match context.hub.membership().groups.get(id) {
+            Some(group) => group.name.clone(),
+            None => "another group".to_owned(),
+        });
+        limits.push(format!("only to {}", join_recipients(names.collect())));
+    }
+
+    // From when, and for how long.
+    if let Some(time) = marking.not_before {
+        limits.push(format!("embargo until {}", utc(time)));
+    }
+    if let Some(time) = marking.destroy_by {
+        limits.push(format!("destroy by {}", utc(time)));
+    }
+    limits
+}
+
+fn join_recipients(names: Vec<String>) -> String {
+    if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
 }
 
 impl UnitRow {
+    /// Builds the table row of a unit: its indicator, if it has one, and the text of its other fields.
     fn new(schema: &dyn Schema, position: usize, unit: &Unit) -> Self {
         let label = if unit.type_name.is_empty() { kind_name(unit.kind) } else { &unit.type_name };
+
         // Defanging would garble the sentences of a free text.
-        let is_text = schema.value_type(unit).is_some_and(|it| it.single() == Some(ValueKind::Text));
+        let is_text = schema.value_type(unit).is_some_and(|value_type| value_type.single() == Some(ValueKind::Text));
         let is_indicator = |value: &String| value.len() <= VALUE_BYTES_MAX && !(is_text && value.contains(' '));
+
         let mut row = Self {
             position,
             uuid: unit.uuid,
@@ -121,33 +151,53 @@ impl UnitRow {
             role: unit.marking.identifier_role,
             limits: Vec::new(),
         };
-        let mut room = UNIT_CHARS_MAX;
+
+        // All fields share one budget, so that a huge unit cannot flood the page.
+        let mut chars_left = UNIT_CHARS_MAX;
         for field in &unit.attributes {
-            row.add(schema.roles(unit, field), field, &mut room);
+            row.add(schema.roles(unit, field), field, &mut chars_left);
         }
         row
     }
 
-    fn add(&mut self, roles: FieldRoles, field: &Attribute, room: &mut usize) {
-        let main = FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::NAME | FieldRoles::BODY;
-        let further = FieldRoles::PROSE | FieldRoles::COMMENT | FieldRoles::DESCRIPTION;
-        let Some(text) = text(field).filter(|text| !text.is_empty() && self.value.as_deref() != Some(text)) else {
+    /// Adds a field's text to the row, in the place that its roles and length call for.
+    ///
+    /// Takes at most `chars_left` characters, and subtracts those that it took.
+    fn add(&mut self, roles: FieldRoles, field: &Attribute, chars_left: &mut usize) {
+        // The indicator itself already has its own cell.
+        let Some(text) = text(field) else { return };
+        if text.is_empty() || self.value.as_deref() == Some(&text) {
             return;
-        };
-        // Show a generalised value, such as the network of an address, only if policy has removed the exact one.
-        let is_replaced = field.coarser_of().is_some() && (self.value.is_some() || !self.texts.is_empty());
+        }
         if roles.has(FieldRoles::ATTACHMENT) {
             self.remarks.push("with an attachment".to_owned());
-        } else if !is_replaced && (roles.has(main | further) || roles.is_empty()) {
-            let kept: String = text.chars().take(*room).collect();
-            let chars = kept.chars().count();
-            (self.is_cut, *room) = (self.is_cut || kept.len() < text.len(), *room - chars);
-            match chars {
-                0 => {}
-                1..=LINE_CHARS_MAX if roles.has(main) => self.texts.push(clean(&kept)),
-                1..=LINE_CHARS_MAX => self.remarks.push(clean(&kept)),
-                _ => self.folded.push(kept.lines().map(clean).collect::<Vec<_>>().join("\n")),
-            }
+            return;
+        }
+
+        // Show a generalised value, such as the network of an address, only if policy has removed the exact one.
+        let has_exact_value = self.value.is_some() || !self.texts.is_empty();
+        if field.coarser_of().is_some() && has_exact_value {
+            return;
+        }
+
+        let main_roles =
+            FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::NAME | FieldRoles::BODY;
+        let remark_roles = FieldRoles::PROSE | FieldRoles::COMMENT | FieldRoles::DESCRIPTION;
+        let is_shown = roles.has(main_roles | remark_roles) || roles.is_empty();
+        if !is_shown {
+            return;
+        }
+
+        let excerpt: String = text.chars().take(*chars_left).collect();
+        let length = excerpt.chars().count();
+        self.is_cut |= excerpt.len() < text.len();
+        *chars_left -= length;
+
+        match length {
+            0 => {}
+            1..=LINE_CHARS_MAX if roles.has(main_roles) => self.texts.push(clean(&excerpt)),
+            1..=LINE_CHARS_MAX => self.remarks.push(clean(&excerpt)),
+            _ => self.folded.push(excerpt.lines().map(clean).collect::<Vec<_>>().join("\n")),
         }
     }
 }

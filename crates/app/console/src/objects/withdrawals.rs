@@ -88,41 +88,70 @@ pub(crate) fn routes(operations: &OperatorServices) -> Router {
 /// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
 async fn start(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
     let person = viewer.clone();
-    let draw = viewer.read(move |reader| {
-        if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
-            let hub = person.context().hub.id();
-            if let Some(named) = name(&register, reader, &object)?.filter(|named| named.handle.origin == hub) {
-                let mut derived = Vec::new();
-                for id in register.derived_objects(&object)? {
-                    derived.extend(name(&register, reader, &id)?);
-                }
-
+    let rendering = viewer.read(move |reader| {
+        if let Some(object) = form.parse("object", uuid)
+            && person.may_act()
+        {
+            // A hub can withdraw only what it has published itself.
+            let own_hub = person.context().hub.id();
+            if let Some(named) = name(&register, reader, &object)?
+                && named.handle.origin == own_hub
+            {
+                let derived = list_derived_objects(&register, reader, &object)?;
                 let page = person.page(navigation::WITHDRAWALS, "Withdraw this object?");
                 return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named, derived });
             }
+
             if form.error("object").is_none() {
                 form.reject("object", "This hub has published no such object that your account may see.");
             }
         }
-        let list = register.list(reader, LISTED)?;
-        let mut names = BTreeMap::new();
-        for object in list.own.iter().map(|one| &one.object).chain(list.received.iter().map(|one| &one.object)) {
-            names.extend(name(&register, reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
-        }
-        let page = person.page(navigation::WITHDRAWALS, "Withdrawals");
-        render_with(form.status(), &ListPage { page, form, list, names })
+
+        render_list(&register, &person, reader, form)
     });
-    draw.await
+    rendering.await
+}
+
+/// Lists the visible objects that would be withdrawn together with `object`.
+fn list_derived_objects(
+    register: &WithdrawalRegister,
+    reader: &Reader<'_>,
+    object: &ObjectUuid,
+) -> Result<Vec<TitledObject>, PageError> {
+    let mut derived = Vec::new();
+    for id in register.derived_objects(object)? {
+        derived.extend(name(register, reader, &id)?);
+    }
+    Ok(derived)
+}
+
+fn render_list(register: &WithdrawalRegister, viewer: &Viewer, reader: &Reader<'_>, form: FormFields) -> PageResult {
+    let list = register.list(reader, LISTED)?;
+    let own = list.own.iter().map(|withdrawal| &withdrawal.object);
+    let received = list.received.iter().map(|withdrawal| &withdrawal.object);
+
+    let mut names = BTreeMap::new();
+    for object in own.chain(received) {
+        if let Some(named) = name(register, reader, &object_id(object)?)? {
+            names.insert(object.clone(), named);
+        }
+    }
+
+    let page = viewer.page(navigation::WITHDRAWALS, "Withdrawals");
+    render_with(form.status(), &ListPage { page, form, list, names })
 }
 
 async fn withdraw(state: RegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    // `start` reports an invalid UUID.
+    // An invalid UUID is reported when the form is shown again.
     let object = uuid(&form.required("object")).ok();
     form.required("class");
     let class = form.parse("class", parse_class);
     let reason = form.reason();
-    if let Some((object, class)) = object.zip(class).filter(|_| form.is_valid()) {
+
+    if let (Some(object), Some(class)) = (object, class)
+        && form.is_valid()
+    {
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.withdraw(reader, &object, class, &reason))).await? {
             Ok(()) => return Ok(Redirect::to(&format!("/withdrawals/{}", object.hyphenated())).into_response()),
@@ -133,6 +162,7 @@ async fn withdraw(state: RegisterState, viewer: Viewer, Form { fields: mut form,
     start(state, viewer, form).await
 }
 
+/// Shows one withdrawal: the recipients' receipts if it is this hub's own, or else the indicators to unblock.
 async fn show(
     State(register): RegisterState,
     viewer: Viewer,
@@ -141,20 +171,28 @@ async fn show(
 ) -> PageResult {
     let object = object_id(&object)?;
     let person = viewer.clone();
-    let draw = viewer.read(move |reader| {
+
+    let rendering = viewer.read(move |reader| {
         let named = name(&register, reader, &object)?;
         let page = person.page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
+
         if let Some(withdrawal) = register.own(reader, &object)? {
             return render_with(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
         }
+
         let withdrawal = register.received(reader, &object)?.ok_or_else(PageError::not_found)?;
-        let readable = named.as_ref().filter(|_| withdrawal.here.state != CopyState::Held);
-        let all = readable.map_or(Ok(Vec::new()), |named| to_unblock(person.context(), reader, &named.handle))?;
-        let pager = Pager::new(&form, all.len(), false);
-        let values = all.get(pager.range()).unwrap_or_default().to_vec();
+        // A copy under legal hold may contain erased data, so its indicators are not shown.
+        let is_held = withdrawal.here.state == CopyState::Held;
+        let indicators = match &named {
+            Some(named) if !is_held => to_unblock(person.context(), reader, &named.handle)?,
+            _ => Vec::new(),
+        };
+
+        let pager = Pager::new(&form, indicators.len(), false);
+        let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
         render_with(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
     });
-    draw.await
+    rendering.await
 }
 
 async fn destroy(state: RegisterState, viewer: Viewer, path: Path<String>, form: Form) -> PageResult {
@@ -165,6 +203,7 @@ async fn destroy(state: RegisterState, viewer: Viewer, path: Path<String>, form:
     if !form.has("confirm", "yes") {
         form.reject("confirm", "Tick the box to destroy the copy.");
     }
+
     if form.is_valid() {
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.destroy(reader, &object, reason))).await? {
@@ -190,7 +229,7 @@ fn name(
 }
 
 impl ListPage {
-    fn title_of(&self, object: &str) -> &str {
+    fn object_title(&self, object: &str) -> &str {
         self.names.get(object).map_or(DESTROYED, |named| &named.title)
     }
 }
@@ -202,7 +241,7 @@ fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
 /// Display helpers for the state of a hub's copy of a withdrawn object.
 trait ShowCopy {
     fn tone(&self) -> StatusTone;
-    fn words(&self) -> &str;
+    fn status_label(&self) -> &str;
     fn detail(&self) -> String;
 
     /// Whether an operator of this hub can destroy the copy now.
@@ -221,7 +260,7 @@ impl ShowCopy for CopyStatus {
         }
     }
 
-    fn words(&self) -> &str {
+    fn status_label(&self) -> &str {
         match self.state {
             CopyState::Destroyed => "Destroyed",
             CopyState::NoCopy => "Has no copy",
@@ -252,8 +291,8 @@ impl ShowCopy for HubReceipt {
         if self.undelivered.is_some() { StatusTone::Bad } else { self.copy.tone() }
     }
 
-    fn words(&self) -> &str {
-        if self.undelivered.is_some() { "Not delivered" } else { self.copy.words() }
+    fn status_label(&self) -> &str {
+        if self.undelivered.is_some() { "Not delivered" } else { self.copy.status_label() }
     }
 
     fn detail(&self) -> String {
@@ -263,11 +302,11 @@ impl ShowCopy for HubReceipt {
 
 trait ShowWithdrawal {
     /// Summarises how many recipients have carried out the withdrawal.
-    fn progress(&self) -> (StatusTone, String);
+    fn summarise_progress(&self) -> (StatusTone, String);
 }
 
 impl ShowWithdrawal for OwnWithdrawal {
-    fn progress(&self) -> (StatusTone, String) {
+    fn summarise_progress(&self) -> (StatusTone, String) {
         let recipients = self.hubs.iter().filter(|receipt| receipt.recipient);
         let tones: Vec<StatusTone> = recipients.map(HubReceipt::tone).collect();
         let done = tones.iter().filter(|tone| **tone == StatusTone::Ok).count();

@@ -22,9 +22,11 @@ pub(super) fn to_unblock(
     reader: &Reader<'_>,
     newest: &ObjectHandle,
 ) -> Result<Vec<(String, String)>, StoreError> {
-    let shown = if newest.is_withdrawn { reader.open_superseded(newest)? } else { None };
-    let Some(shown) = shown else { return Ok(Vec::new()) };
-    let detected = indicators(units::schema(context, &shown), shown.view()).filter(|it| it.to_detect);
-    let distinct = BTreeSet::from_iter(detected.map(|it| (it.type_name, shortened(&it.value, VALUE_CHARS_MAX))));
+    let object = if newest.is_withdrawn { reader.open_superseded(newest)? } else { None };
+    let Some(object) = object else { return Ok(Vec::new()) };
+    let detected = indicators(units::schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);
+    let distinct = BTreeSet::from_iter(
+        detected.map(|indicator| (indicator.type_name, shortened(&indicator.value, VALUE_CHARS_MAX))),
+    );
     Ok(distinct.into_iter().collect())
 }

@@ -41,6 +41,7 @@ impl ConnectionsPage {
             ConnectorDirection::Both => "pull and push",
             ConnectorDirection::Off => "off",
         };
+
         let kind = match target.kind.as_str() {
             "misp" => "MISP",
             "feed" => "MISP feed",
@@ -58,6 +59,7 @@ impl ConnectionsPage {
             "timestamps" => "Time stamps",
             other => other,
         };
+
         format!("{kind}, {direction}")
     }
 }

@@ -20,21 +20,37 @@ struct ConsortiumPage {
     history: HistoryProgress,
 }
 
+/// Shows every hub of the roster with its status, on a map and in a table.
 pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
-    // The counts include objects that a viewer may not read.
+    // Only operators see the progress of history transfers, whose counts include objects that a viewer may not read.
     let history = if viewer.may_act() {
         let service = operations.history.clone();
         viewer.blocking(move || Ok(service.progress()?)).await?
     } else {
         HistoryProgress::default()
     };
+
     let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
-    // A country with several hubs gets the colour of the worst status.
+    // The worst status is drawn last, so it colours a country that has several hubs. The table lists it first.
     members.sort_by_key(|member| member.verdict);
+    let map = draw_status_map(&members);
+    members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), country(&member.country)));
+
+    let roster = viewer.context().hub.membership().roster.clone();
+    let connected = members.iter().filter(|member| !member.is_local && member.verdict == HealthLevel::Ok).count();
+    let others = counted(members.len().saturating_sub(1), "other hub");
+    let lead =
+        format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
+
+    render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members, history })
+}
+
+fn draw_status_map(members: &[MemberHubRow]) -> EuropeMap {
     let mut map = EuropeMap::new("The hubs by status. The table has the same facts.");
-    for member in &members {
+    for member in members {
         map.shade(&member.country, CountryShade::Tone(member.tone()), format!("{}: {}", member.domain, member.status));
     }
+
     let legend = [
         (StatusTone::Info, "This hub"),
         (StatusTone::Ok, "Connected"),
@@ -44,13 +60,7 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageR
     for (tone, meaning) in legend {
         map.legend(CountryShade::Tone(tone), meaning);
     }
-    members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), country(&member.country)));
-    let roster = viewer.context().hub.membership().roster.clone();
-    let connected = members.iter().filter(|member| !member.is_local && member.verdict == HealthLevel::Ok).count();
-    let others = counted(members.len().saturating_sub(1), "other hub");
-    let lead =
-        format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
-    render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members, history })
+    map
 }
 
 impl MemberHubRow {
@@ -60,11 +70,11 @@ impl MemberHubRow {
 }
 
 impl ConsortiumPage {
-    fn history_state(&self, history: &OutgoingHistory) -> String {
+    fn format_history_state(&self, history: &OutgoingHistory) -> String {
         sentence(history.state.name().replace('-', " "))
     }
 
-    fn addresses(&self, contact: &ContactEntry) -> String {
+    fn format_addresses(&self, contact: &ContactEntry) -> String {
         [contact.phones.as_slice(), &contact.emails].concat().join(" · ")
     }
 }

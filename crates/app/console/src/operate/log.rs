@@ -4,6 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use cresset_control::log::types::LogEntriesResponse;
 use cresset_hub::log::anchoring::AnchoringLevel;
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{country, sentence};
 use cresset_ui::{
     FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, file_response, render, render_with,
@@ -39,33 +40,50 @@ struct AccessPage {
     older: Option<u64>,
 }
 
+/// Shows one page of a provenance log, newest leaf first, and the leaf that the form searches for, if any.
 pub(super) async fn show(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
     let origin = form.optional("origin");
-    let sought = form.optional("leaf");
+    let index_or_hash = form.optional("leaf");
     let before = form.text("before").parse().ok();
+
     let read = move || {
         let logs = operations.logs;
         let origin = origin.as_deref();
         let confirmation = logs.confirmation(origin)?.explanation();
-        Ok((logs.summary(origin, before, LEAVES)?, confirmation, sought.map(|sought| logs.leaf(origin, &sought))))
+        let (log, leaves) = logs.summary(origin, before, LEAVES)?;
+        let search_result = index_or_hash.map(|index_or_hash| logs.leaf(origin, &index_or_hash));
+        Ok((log, leaves, confirmation, search_result))
     };
-    let ((log, leaves), confirmation, outcome) = viewer.blocking(read).await?;
+    let (log, leaves, confirmation, search_result) = viewer.blocking(read).await?;
+
+    // A search that finds nothing is an error of its form field, and the log is still shown.
     let mut found = None;
-    match outcome {
+    match search_result {
         Some(Ok(None)) => form.reject("leaf", "This log has no such leaf."),
         Some(Ok(leaf)) => found = leaf,
         Some(Err(error)) => form.refuse("leaf", error)?,
         None => {}
     }
+
     let roster = viewer.context().hub.membership().roster.clone();
-    let logs = roster.hubs().iter().flat_map(|hub| hub.logs.iter().map(|log| (&log.origin, country(hub.country))));
-    let mut logs: Vec<_> = logs.map(|(origin, name)| (origin.to_string(), format!("{name} ({origin})"))).collect();
-    logs.sort_by(|a, b| a.1.cmp(&b.1));
+    let logs = list_log_options(roster.hubs());
     let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
     let form = form.with("origin", &log.origin);
     let page = viewer.page(navigation::LOG, "Log");
     let consortium = roster.consortium().to_string();
     render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
+}
+
+/// Lists the logs of all hubs as `(origin, label)`, sorted by label.
+fn list_log_options(hubs: &[HubEntry]) -> Vec<(String, String)> {
+    let mut options = Vec::new();
+    for hub in hubs {
+        for log in &hub.logs {
+            options.push((log.origin.to_string(), format!("{} ({})", country(hub.country), log.origin)));
+        }
+    }
+    options.sort_by(|a, b| a.1.cmp(&b.1));
+    options
 }
 
 pub(super) async fn proof(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {

@@ -71,24 +71,36 @@ impl PendingDocumentReader {
         object: &UnpublishedObject,
         load: impl Fn() -> Option<VerifiedView>,
     ) -> Result<Option<PendingObjectSummary>, ServiceError> {
-        let make = |shown: AuthorisedView| {
-            let view = shown.view();
-            let grant = shown.grant();
+        let summarise = |authorised: AuthorisedView| {
+            let view = authorised.view();
+            let grant = authorised.grant();
             let title = title(self.access.formats().schema(&view.share().media_type), view.units());
             Some(PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
         };
-        let open = reader.derive_from_draft(&object.handle, || Ok(load()), make)?;
-        if open.as_ref().is_some_and(|line| line.is_whole) {
-            return Ok(open.as_deref().cloned());
+
+        // First try without TLP:RED, which is enough for most objects.
+        let without_red = reader.derive_from_draft(&object.handle, || Ok(load()), summarise)?;
+        if without_red.as_ref().is_some_and(|summary| summary.is_whole) {
+            return Ok(without_red.as_deref().cloned());
         }
-        if !reader.principal().client.cleared && !object.is_by(reader) {
+
+        // Something is hidden. Only the author, or a reader with clearance for TLP:RED, may still see all of it.
+        let is_author = object.is_by(reader);
+        if !reader.principal().client.cleared && !is_author {
             return Ok(None);
         }
-        let grant = load()
-            .and_then(|whole| reader.with_red().as_author(object.is_by(reader)).draft_grant(&object.handle, &whole));
-        let title = open.map_or_else(|| CLOSED_TITLE.to_owned(), |line| line.title.clone());
-        let tlp = grant.filter(|grant| grant.shows_all()).map(|grant| grant.strictest_tlp());
-        Ok(tlp.map(|tlp| PendingObjectSummary { title, tlp, is_whole: true }))
+        let Some(whole) = load() else { return Ok(None) };
+        let tlp = match reader.with_red().as_author(is_author).draft_grant(&object.handle, &whole) {
+            Some(grant) if grant.shows_all() => grant.strictest_tlp(),
+            _ => return Ok(None),
+        };
+
+        // A TLP:RED title cannot be shown without logging the read.
+        let title = match without_red {
+            Some(summary) => summary.title.clone(),
+            None => CLOSED_TITLE.to_owned(),
+        };
+        Ok(Some(PendingObjectSummary { title, tlp, is_whole: true }))
     }
 }
 
@@ -99,8 +111,8 @@ impl UnpublishedObject {
         reader: &Reader<'_>,
         whole: VerifiedView,
     ) -> Result<Option<AuthorisedView>, ServiceError> {
-        let shown = reader.with_red().as_author(self.is_by(reader)).open_draft(&self.handle, whole)?;
-        Ok(shown.filter(|shown| shown.grant().shows_all()))
+        let authorised = reader.with_red().as_author(self.is_by(reader)).open_draft(&self.handle, whole)?;
+        Ok(authorised.filter(|authorised| authorised.grant().shows_all()))
     }
 
     fn is_by(&self, reader: &Reader<'_>) -> bool {

@@ -31,8 +31,12 @@ pub(super) fn of_hub(
     let peers = status.peers().peers;
     checks.extend(connections(&peers).into_iter().chain([clock(&peers, now)]).map(of_finding));
     checks.extend(status.deadlines().iter().map(|one| of_finding(deadline(one, now))));
+
     // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
-    checks.extend((disk.database_dir().is_some() || disk.last_backup().is_some()).then(|| last_backup(log, disk)));
+    if disk.database_dir().is_some() || disk.last_backup().is_some() {
+        checks.push(last_backup(log, disk));
+    }
+
     let notice = |fault: String| check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
     checks.extend(status.faults(now).into_iter().map(notice));
     checks
@@ -86,12 +90,14 @@ fn storage(disk: &StoreMaintenance) -> HealthCheck {
     let Some(directory) = disk.database_dir() else {
         return healthy("Disk", "PostgreSQL accepts writes; monitor free space and backups on its server");
     };
+
     let free = match rustix::fs::statvfs(directory) {
         Ok(space) => space.f_bavail.saturating_mul(space.f_frsize),
         Err(error) => {
             return check("Disk", HealthLevel::Warning, error.to_string(), "`cresset doctor` checks the disk");
         }
     };
+
     let verdict = match free {
         0..DISK_FAIL_BYTES => HealthLevel::Fault,
         DISK_FAIL_BYTES..DISK_WARN_BYTES => HealthLevel::Warning,

@@ -49,15 +49,16 @@ impl LogReader {
     ) -> Result<(LogEntriesResponse, Vec<Leaf>), ServiceError> {
         let log = self.logs.log_or_own(origin)?;
         let end = before.unwrap_or(u64::MAX).min(self.log.logs().log_size(&log)?.0);
-        let mut answer = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
+        let mut response = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
+
         let confirmations = self.log.logs().confirmations(&self.log.membership.snapshot(), &log)?;
-        let leaves = std::mem::take(&mut answer.leaves).into_iter().rev().map(|entry| Leaf {
+        let leaves = std::mem::take(&mut response.leaves).into_iter().rev().map(|entry| Leaf {
             level: confirmations.client_level(LeafIndex(entry.index)),
             confirmed_by: confirmations.states(LeafIndex(entry.index)).map(|country| country.to_string()).collect(),
             needed: confirmations.majority().unwrap_or(1),
             entry,
         });
-        Ok((answer, leaves.collect()))
+        Ok((response, leaves.collect()))
     }
 
     /// Reports how much of a log other Member States have witnessed, as an audit export would show it now.
@@ -75,6 +76,7 @@ impl LogReader {
             (_, Ok(index)) => Some(index),
             _ => return Err(ServiceError::usage("enter an index such as 42, or a leaf hash in hexadecimal")),
         };
+
         let size = self.log.logs().log_size(&log)?.0;
         let Some(index) = index.filter(|index| *index < size) else { return Ok(None) };
         Ok(self.summary(origin, Some(index + 1), 1)?.1.pop())
@@ -94,12 +96,14 @@ impl LogReader {
         let end = before.unwrap_or(u64::MAX).min(self.access_log_end()?);
         let start = end.saturating_sub(limit);
         let rows = self.access.records(start, usize::try_from(limit).unwrap_or_default())?;
+
         let entries = rows.into_iter().rev().filter(|(number, _)| *number < end).filter_map(|(number, record)| {
             let record = record?;
             let object = record.object_digest();
             let at = UnixSeconds(record.at);
             Some(AccessEntry { number, at, account: record.account, action: record.action, object })
         });
+
         let has_earlier = self.access.records(0, 1)?.first().is_some_and(|(first, _)| *first < start);
         Ok((entries.collect(), has_earlier.then_some(start)))
     }

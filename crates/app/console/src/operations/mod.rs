@@ -4,6 +4,7 @@
 //! check roles themselves. Actions are recorded under the person's [`user_number`].
 
 mod documents;
+mod dry_run;
 mod health;
 mod log;
 mod monitor;
@@ -66,7 +67,7 @@ pub struct OperatorServices {
 pub(crate) type Operations = State<OperatorServices>;
 
 impl OperatorServices {
-    /// Creates the services for a running hub.
+    /// Creates the services behind the operator pages of a running hub.
     pub fn new(
         services: &HubServices,
         control: &ControlServices,
@@ -76,6 +77,8 @@ impl OperatorServices {
     ) -> Self {
         // Warm the cache, which is quick because start-up has just read the log. On error, the page retries and reports it.
         let _ = control.policies.changes();
+
+        // The decision queues and the release planner share their readers of unpublished documents and plans.
         let documents = PendingDocumentReader {
             access: context.access.clone(),
             accounts: context.accounts.clone(),
@@ -90,6 +93,7 @@ impl OperatorServices {
             submissions: control.submissions.clone(),
             holds: control.holds.clone(),
         });
+
         Self {
             releases: Arc::new(ConsoleReleasePlanner {
                 documents,

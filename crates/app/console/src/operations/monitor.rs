@@ -35,20 +35,32 @@ impl NodeMonitor {
         Ok(checks)
     }
 
-    /// Every hub of the roster, by country.
+    /// Lists every hub of the roster with its connection state and duty contacts, sorted by country.
     pub(crate) fn members(&self) -> Result<Vec<MemberHubRow>, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let logs = self.log.logs();
         let peers = self.status.peers().peers;
-        let cards = self.contacts.contacts()?.hubs;
+        let contact_cards = self.contacts.contacts()?.hubs;
         let observations = logs.observations(&self.log.id)?;
         let own_head = logs.head(&self.log.id)?;
-        let members = snapshot.roster.hubs().iter().map(|hub| {
+
+        let mut members = Vec::new();
+        for hub in snapshot.roster.hubs() {
+            // The only hub that is not among the peers is this one.
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
-            let (verdict, status) = peer.map_or((HealthLevel::Ok, "this hub"), status_of);
-            let confirmation = observations.iter().find(|(by, seen)| *by == hub.id && seen.confirmed_by.is_some());
-            let contacts = cards.iter().filter(|card| card.domain == hub.domain).flat_map(|card| &card.contacts);
-            MemberHubRow {
+            let (verdict, status) = match peer {
+                Some(peer) => status_of(peer),
+                None => (HealthLevel::Ok, "this hub"),
+            };
+
+            // Whether that hub has confirmed this hub's own log.
+            let confirmation = observations
+                .iter()
+                .find(|(observer, observation)| *observer == hub.id && observation.confirmed_by.is_some());
+            let contacts =
+                contact_cards.iter().filter(|card| card.domain == hub.domain).flat_map(|card| &card.contacts);
+
+            members.push(MemberHubRow {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
                 is_local: hub.id == self.log.me,
@@ -60,11 +72,11 @@ impl NodeMonitor {
                     Some(peer) => peer.head_time.map(UnixSeconds),
                     None => own_head.as_ref().map(|head| head.timestamp),
                 },
-                confirmed: confirmation.map(|(_, seen)| seen.heard),
+                confirmed: confirmation.map(|(_, observation)| observation.heard),
                 contacts: contacts.cloned().collect(),
-            }
-        });
-        let mut members: Vec<MemberHubRow> = members.collect();
+            });
+        }
+
         members.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         Ok(members)
     }

@@ -33,12 +33,20 @@ pub(crate) struct PendingPlan {
     pub(crate) maker: u32,
     pub(crate) input: PlanInput,
     pub(crate) terms: ReleaseOptions,
-    /// Each planned object, the reason if it is withheld entirely, and its warnings.
-    pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
+    pub(crate) objects: Vec<PendingObject>,
     /// For each entry of `objects`, the stored objects that it changes.
     pub(crate) affected: Vec<Vec<AffectedObject>>,
     /// Whether executing it releases or stores anything.
     pub(crate) has_effect: bool,
+}
+
+/// One object of a pending plan.
+pub(crate) struct PendingObject {
+    /// The whole object, before any reader's policy is applied.
+    pub(crate) view: VerifiedView,
+    /// If no hub receives any part of the object, the reason.
+    pub(crate) not_released: Option<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Clone)]

@@ -8,10 +8,8 @@ use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::{SecondPersonRule, UnreadTextAction};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_hub::publish::queued;
-use cresset_hub::publish::request::{Lane, PublishQuery};
-use cresset_hub::publish::response::{AffectedObject, PublishResponse, PublishedObject};
-use cresset_hub::publish::submit::options;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::{AffectedObject, PublishResponse};
 use cresset_hub::review::ReviewQueueCase;
 use cresset_hub::text::time;
 use cresset_interop::feed::refuse_feed_header;
@@ -19,9 +17,9 @@ use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use data_encoding::BASE64;
 
 use super::documents::{PendingDocumentReader, absent, block_on, caller, user, user_name, user_number};
+use super::dry_run::plan_release;
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
 use super::plans::PendingPlanReader;
 use super::policy::outcomes;
@@ -29,8 +27,6 @@ use super::queue::DecisionQueues;
 use super::release::{DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView};
 use super::waiting::PendingKind;
 
-/// Maximum number of objects in a plan, which a person has to review.
-const OBJECTS_MAX: usize = 1_000;
 /// The reason recorded for operator actions taken in the console.
 const REASON: &str = "in the console";
 
@@ -48,14 +44,15 @@ impl ConsoleReleasePlanner {
         &self,
         reader: &Reader<'_>,
         source: DocumentSource,
-        terms: ReleaseOptions,
+        options: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
         let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
-        let plan = self.dry_run(user(reader), self.input(reader, source)?, terms)?;
+        let plan = plan_release(&self.documents, user(reader), self.input(reader, source)?, options)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summary(reader, &plan)?.is_none() {
             return Err(ServiceError::usage("with these options your account may not see all of the document"));
         }
+
         let id = plan.id;
         self.plans.current()?;
         self.plans.pending.add(Arc::new(plan))?;
@@ -71,37 +68,50 @@ impl ConsoleReleasePlanner {
         self.plans.pending.all().iter().any(|plan| plan.id == id && plan.input.origin == own)
     }
 
+    /// Opens a plan for its page: what each hub would receive, and who has approved it.
+    ///
+    /// Returns `None` unless the reader may see every object in full.
     pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
+
         let mut objects = Vec::new();
         let mut second_person = Vec::new();
         let mut is_author_only = false;
-        for (((whole, not_released, warnings), planned), affected) in
-            plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected)
-        {
-            let Some(view) = self.plans.object(&plan, whole).open(reader, whole.clone())? else { return Ok(None) };
-            is_author_only |=
-                !reader.with_red().draft_grant(view.handle(), whole).is_some_and(|grant| grant.shows_all());
-            let not_released = not_released.clone();
-            let warnings = [visible_changes(reader, affected)?, warnings.clone()].concat();
-            objects.push(PlannedObject { view, hubs: self.hubs(&engine, &planned.table), not_released, warnings });
+        for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
+            let unpublished = self.plans.object(&plan, &object.view);
+            let Some(view) = unpublished.open(reader, object.view.clone())? else { return Ok(None) };
+
+            // An author always sees their own upload. Find out whether policy alone would allow that too.
+            let policy_grant = reader.with_red().draft_grant(view.handle(), &object.view);
+            is_author_only |= !policy_grant.is_some_and(|grant| grant.shows_all());
+
+            let warnings = [visible_changes(reader, affected)?, object.warnings.clone()].concat();
+            let hubs = self.hubs(&engine, &planned.table);
+            objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
             second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
         }
         second_person.sort();
         second_person.dedup();
+
+        // The approval service knows who has approved, and whether the plan can still be executed.
         let (query, body) = request(&plan);
         let state = self.approvals.plan(&query, &body)?;
-        let act = |user, at| PlanSignOff { user, name: user_name(&self.documents.accounts, user), at };
+        let sign_off = |user, at| PlanSignOff { user, name: user_name(&self.documents.accounts, user), at };
+
         Ok(Some(ReleasePlanView {
             digest: state.digest,
-            made: act(plan.maker, plan.plan.made),
+            made: sign_off(plan.maker, plan.plan.made),
             terms: plan.terms.clone(),
             is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
             expires: plan.expires(),
             second_person,
             is_author_only,
-            approvals: state.approved_by.iter().map(|by| act(by.uid, UnixSeconds(by.at))).collect(),
+            approvals: state
+                .approved_by
+                .iter()
+                .map(|approval| sign_off(approval.uid, UnixSeconds(approval.at)))
+                .collect(),
             outdated: state.outdated,
             has_effect: plan.has_effect,
             asks_about_text: self.asks_about_text(&plan),
@@ -142,11 +152,17 @@ impl ConsoleReleasePlanner {
         }
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         self.check_two_people(method, &plan.plan)?;
+
         // Remove the plan first, so that a double click releases it only once.
         if !self.plans.pending.remove(id) {
             return Err(absent());
         }
-        self.execute(reader, &plan).or_else(|error| self.plans.pending.add(plan).and(Err(error)))
+        let result = self.execute(reader, &plan);
+        if result.is_err() {
+            // Put the plan back, so that the operator can try again.
+            self.plans.pending.add(plan)?;
+        }
+        result
     }
 
     fn asks_about_text(&self, plan: &PendingPlan) -> bool {
@@ -154,13 +170,16 @@ impl ConsoleReleasePlanner {
             && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
+    /// Loads the document to plan, with its publish options. A queued item is loaded only if the reader may see it.
     fn input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
         let upload = PlanOrigin::Upload(user(reader));
+
         match source {
             DocumentSource::File(content, mut query) => {
                 // The plan page asks for confirmation, so the import need not hold the list for review.
-                let asks = self.documents.publisher.unread_text == Some(UnreadTextAction::Ask);
-                query.unread_text = asks.then_some(UnreadTextAction::Warn);
+                let would_hold = self.documents.publisher.unread_text == Some(UnreadTextAction::Ask);
+                query.unread_text = if would_hold { Some(UnreadTextAction::Warn) } else { None };
+
                 let (document, notes, layout) =
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
                 refuse_feed_header(&document).map_err(|error| ServiceError::usage(error.cause).hint(error.hint))?;
@@ -175,12 +194,15 @@ impl ConsoleReleasePlanner {
             }
             DocumentSource::Review { id, role, signs } => self.review_input(reader, id, role, signs),
             DocumentSource::Contribution(id) => {
-                self.queues.summary(reader, PendingKind::Contribution, id)?.ok_or_else(absent)?;
+                self.queues.require_visible(reader, PendingKind::Contribution, id)?;
                 let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
                 let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
                 Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
             }
-            DocumentSource::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
+            DocumentSource::Plan(id) => {
+                let plan = self.plans.find(reader, id)?.ok_or_else(absent)?;
+                Ok(plan.input.clone())
+            }
         }
     }
 
@@ -192,25 +214,25 @@ impl ConsoleReleasePlanner {
         role: Option<String>,
         signs: Option<String>,
     ) -> Result<PlanInput, ServiceError> {
-        self.queues.summary(reader, PendingKind::Review, id)?.ok_or_else(absent)?;
+        self.queues.require_visible(reader, PendingKind::Review, id)?;
         let reviews = &self.queues.reviews;
         let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
-        let (document, notes) = if role.is_some() || signs.is_some() {
-            // A request takes one answer: the one on restriction hints in text wins, and the role is asked for later.
-            let role = role.filter(|_| signs.is_none());
-            let false_alarm = signs.as_deref() == Some("false-alarm");
-            let reason = REASON.to_owned();
-            let label = signs.filter(|_| !false_alarm);
-            let units = Vec::new();
-            let answer =
-                ReviewAnswerRequest { id, reason, label, distribution: None, role, false_alarm, units, document: true };
-            let answered = block_on(reviews.answer_case(caller(reader), answer))?;
-            let change = Some(answered.at_the_source).filter(|change| !change.is_empty());
-            let note = change.map(|change| format!("at the source, {change}, so that later versions need no review"));
-            (answered.document.unwrap_or_default().into_bytes(), Vec::from_iter(note))
+
+        let mut notes = Vec::new();
+        let document = if role.is_some() || signs.is_some() {
+            let answer = build_review_answer(id, role, signs);
+            let response = block_on(reviews.answer_case(caller(reader), answer))?;
+
+            // The answer changes only this copy, so tell the operator what to correct in the source system.
+            let change = response.at_the_source;
+            if !change.is_empty() {
+                notes.push(format!("at the source, {change}, so that later versions need no review"));
+            }
+            response.document.unwrap_or_default().into_bytes()
         } else {
-            (reviews.document(number)?, Vec::new())
+            reviews.document(number)?
         };
+
         let query = PublishQuery {
             media_type: case.order.media_type.clone(),
             only: case.order.addressing.only,
@@ -221,51 +243,6 @@ impl ConsoleReleasePlanner {
         };
         let may_widen = case.asks_distribution();
         Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None })
-    }
-
-    fn dry_run(&self, maker: u32, input: PlanInput, terms: ReleaseOptions) -> Result<PendingPlan, ServiceError> {
-        if terms.widens_distribution && !input.may_widen {
-            return Err(ServiceError::usage("only the author of this event can change its distribution"));
-        }
-        if terms.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
-            return Err(ServiceError::usage("a contribution is released with its author's label"));
-        }
-        let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
-        let query = PublishQuery {
-            to: list(&terms.to),
-            group: list(&terms.groups),
-            label: terms.label.clone(),
-            distribution: terms.widens_distribution.then(|| "connected".to_owned()),
-            lane: if terms.is_urgent { Lane::Urgent } else { Lane::Normal },
-            dry_run: true,
-            plan_out: true,
-            ..input.query.clone()
-        };
-        let publisher = &self.documents.publisher;
-        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
-        let order = publisher.order(&query)?;
-        let (native, _) = block_on(publisher.take_in(input.document.clone(), options, Some(maker), order))?;
-        let views = publisher.draft_views(query.media_type.as_deref(), &native)?;
-        if views.len() > OBJECTS_MAX {
-            return Err(ServiceError::usage(format!("the file has more than {OBJECTS_MAX} objects"))
-                .hint("release it with `cresset publish`"));
-        }
-        let answer = block_on(publisher.publish(Some(maker), input.document.clone(), query))?;
-        let file = answer.plan.and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
-        let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
-        let plan = publisher.read_plan(&file)?;
-        let [a, b, c, d, e, f, ..] = plan.digest().0;
-        let mut notes = input.notes.clone();
-        let name = (maker, user_name(&self.documents.accounts, maker));
-        let has_effect = answer.objects.iter().any(PublishedObject::has_effect);
-        let affected = answer.objects.iter().map(|object| object.affected.clone()).collect();
-        let objects = views.into_iter().zip(answer.objects).map(|(view, object)| {
-            let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object, &name)).collect();
-            (view, object.not_released.map(|why| why.reason), warnings)
-        });
-        let objects = objects.collect();
-        let id = u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
-        Ok(PendingPlan { id, plan, file, maker, input, terms, objects, affected, has_effect })
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
@@ -285,12 +262,14 @@ impl ConsoleReleasePlanner {
     fn check_two_people(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
         let publisher = &self.documents.publisher;
         let accounts = self.documents.accounts.snapshot();
-        let counted = publisher.policy.second_person;
-        if counted == SecondPersonRule::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
+        let rule = publisher.policy.second_person;
+        if rule == SecondPersonRule::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
             return Ok(());
         }
-        counted.check(method)?;
-        // Otherwise one person could approve, remove the account, and add another with the same certificate or subject.
+        rule.check(method)?;
+
+        // Every approver must still have an enabled account. Otherwise one person could approve, remove the account, and
+        // add another with the same certificate or subject.
         let is_current = |user| accounts.all().any(|account| account.is_enabled() && user_number(&account.id) == user);
         if publisher.approvals(&plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
             return Ok(());
@@ -319,6 +298,7 @@ impl ConsoleReleasePlanner {
         if let PlanOrigin::Contribution(id) = plan.input.origin {
             return block_on(self.queues.submissions.publish_planned(caller(reader), id, plan.file.clone()));
         }
+
         let (PlanQuery { plan_bytes, .. }, body) = request(plan);
         // Releasing a plan confirms the withdrawals in it, if the person was shown them all.
         let affected = plan.affected.concat();
@@ -342,6 +322,25 @@ impl ConsoleReleasePlanner {
     }
 }
 
+/// Turns the operator's answer to review case `id` into a request that returns the changed document.
+fn build_review_answer(id: u64, role: Option<String>, signs: Option<String>) -> ReviewAnswerRequest {
+    // A request takes one answer: the one on restriction hints in text wins, and the role is asked for later.
+    let role = if signs.is_none() { role } else { None };
+    let false_alarm = signs.as_deref() == Some("false-alarm");
+    let label = if false_alarm { None } else { signs };
+
+    ReviewAnswerRequest {
+        id,
+        reason: REASON.to_owned(),
+        label,
+        distribution: None,
+        role,
+        false_alarm,
+        units: Vec::new(),
+        document: true,
+    }
+}
+
 /// Encodes a plan and its document as a control API request.
 fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
     let query = PlanQuery { plan_bytes: Some(plan.file.len() as u64), reason: REASON.to_owned() };
@@ -350,38 +349,24 @@ fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
 
 /// Describes how the release changes other stored objects, omitting those hidden from the reader.
 fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<Vec<String>, ServiceError> {
-    let is_visible = |uuid: &str| -> Result<bool, ServiceError> {
-        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
-        let Some(stored) = reader.current(&uuid)? else { return Ok(false) };
-        Ok(matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(_)))
-    };
     let mut sentences = Vec::new();
     for object in affected {
-        let mut shown = object.clone();
-        shown.derived.clear();
+        let mut visible_part = object.clone();
+        visible_part.derived.clear();
         for uuid in &object.derived {
-            shown.derived.extend(is_visible(uuid)?.then(|| uuid.clone()));
+            if is_object_visible(reader, uuid)? {
+                visible_part.derived.push(uuid.clone());
+            }
         }
-        sentences.extend(is_visible(&object.uuid)?.then(|| shown.summary()));
+        if is_object_visible(reader, &object.uuid)? {
+            sentences.push(visible_part.summary());
+        }
     }
     Ok(sentences)
 }
 
-fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<String> {
-    let mut warnings = object.warnings.clone();
-    warnings.extend(queued::describe(&object.queued).iter().map(|text| format!("it would be {text}")));
-    warnings.extend(object.overridden.as_ref().map(|text| text.replace(&format!("user {maker}"), name)));
-    warnings.extend(object.quality.lacks.iter().map(|lack| format!("it lacks {}: {}", lack.what, lack.advice)));
-    warnings.extend(object.quality.listed.iter().map(|listed| {
-        format!("unit {} is on the warning list \"{}\": a likely false positive", listed.position, listed.list)
-    }));
-    warnings.extend(object.quality.guarded.iter().map(|guarded| {
-        format!("{} is {}: it is shared as context, but left out of block lists", guarded.value, guarded.reason)
-    }));
-    if !object.superseded_at.is_empty() {
-        let hubs = object.superseded_at.join(", ");
-        warnings.push(format!("{hubs} will stop serving the earlier versions, even without this one"));
-    }
-    warnings.extend(object.earlier.iter().map(|earlier| earlier.summary(object)));
-    warnings
+fn is_object_visible(reader: &Reader<'_>, uuid: &str) -> Result<bool, ServiceError> {
+    let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
+    let Some(stored) = reader.current(&uuid)? else { return Ok(false) };
+    Ok(matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(_)))
 }

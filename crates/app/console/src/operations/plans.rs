@@ -23,11 +23,14 @@ impl PendingPlanReader {
     pub(super) fn current(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
         let now = self.documents.publisher.log.now();
         for plan in self.pending.all() {
-            let mut is_over = plan.expires() <= now;
+            let mut is_stale = plan.expires() <= now;
             for object in &plan.plan.objects {
-                is_over |= self.withdrawals.recall(&object.table.object)?.is_some_and(|it| it.at >= plan.plan.made);
+                is_stale |= self
+                    .withdrawals
+                    .recall(&object.table.object)?
+                    .is_some_and(|withdrawal| withdrawal.at >= plan.plan.made);
             }
-            if is_over {
+            if is_stale {
                 self.pending.remove(plan.id);
             }
         }
@@ -45,21 +48,29 @@ impl PendingPlanReader {
         reader: &Reader<'_>,
         plan: &PendingPlan,
     ) -> Result<Option<PendingSummary>, ServiceError> {
-        let mut lines = Vec::new();
-        for (view, ..) in &plan.objects {
-            let load = || Some(view.clone());
-            let Some(line) = self.documents.line(reader, &self.object(plan, view), load)? else { return Ok(None) };
-            lines.push(line);
+        let mut summaries = Vec::new();
+        for object in &plan.objects {
+            let unpublished = self.object(plan, &object.view);
+            match self.documents.line(reader, &unpublished, || Some(object.view.clone()))? {
+                Some(summary) => summaries.push(summary),
+                None => return Ok(None),
+            }
         }
-        let (Some(first), Some(tlp)) = (lines.first(), lines.iter().map(|line| line.tlp).max()) else {
-            return Ok(None);
+
+        // The plan goes by the title of its first object, and by the strictest TLP of all.
+        let Some(first) = summaries.first() else { return Ok(None) };
+        let tlp = summaries.iter().map(|summary| summary.tlp).max().unwrap_or(first.tlp);
+
+        let needs_second_person = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
+        let approvals = self.documents.publisher.approvals(&plan.plan.digest())?;
+        let reason = if !needs_second_person {
+            "not released yet"
+        } else if approvals.is_empty() {
+            "needs the approval of a second person"
+        } else {
+            "approved, and not released yet"
         };
-        let needs_second = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
-        let reason = match (needs_second, self.documents.publisher.approvals(&plan.plan.digest())?.is_empty()) {
-            (true, true) => "needs the approval of a second person",
-            (true, false) => "approved, and not released yet",
-            (false, _) => "not released yet",
-        };
+
         Ok(Some(PendingSummary {
             kind: PendingKind::Plan,
             id: plan.id,

@@ -76,7 +76,12 @@ impl PolicyReader {
     }
 
     /// Does a dry run of a sample event. It uses a file hash, which is never personal data.
-    fn try_out(&self, tlp: Tlp, order: &PublishParameters, hub: &HubId) -> Result<UnitGroupDecision, ServiceError> {
+    fn try_out(
+        &self,
+        tlp: Tlp,
+        parameters: &PublishParameters,
+        hub: &HubId,
+    ) -> Result<UnitGroupDecision, ServiceError> {
         let event = json!({ "Event": {
             "uuid": "00000000-0000-4000-8000-000000000001", "timestamp": "1", "info": "Example", "distribution": "3",
             "Tag": [{ "name": tlp.label().to_lowercase() }],
@@ -85,7 +90,8 @@ impl PolicyReader {
                 "distribution": "5", "value": "ab".repeat(32),
             }],
         }});
-        let planned = publish::plan(&self.publisher, event.to_string().as_bytes(), order)?;
+        let planned = publish::plan(&self.publisher, event.to_string().as_bytes(), parameters)?;
+
         let outcome = planned.first().and_then(|planned| {
             let plan = &planned.plan;
             let engine = self.publisher.policy.current();
@@ -101,11 +107,15 @@ impl PolicyReader {
 pub(super) fn outcomes(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<UnitGroupDecision> {
     let change =
         |duty: &Obligation| if *duty == Obligation::SecondPerson { "needs a second person" } else { duty.done() };
-    let decisions = explain(engine, table, recipient).into_iter().map(|one| UnitGroupDecision {
-        is_released: one.outcome == cresset_policy::Outcome::Permit,
-        rule: one.reasons.into_iter().map(|it| it.rule).min_by_key(|rule| engine.obligation(&rule.id).is_some()),
-        changes: one.obligations.iter().map(change).collect(),
-        units: one.units,
+    let decisions = explain(engine, table, recipient).into_iter().map(|decision| UnitGroupDecision {
+        is_released: decision.outcome == cresset_policy::Outcome::Permit,
+        rule: decision
+            .reasons
+            .into_iter()
+            .map(|reason| reason.rule)
+            .min_by_key(|rule| engine.obligation(&rule.id).is_some()),
+        changes: decision.obligations.iter().map(change).collect(),
+        units: decision.units,
     });
     decisions.collect()
 }

@@ -7,7 +7,7 @@ use cresset_control::publish::holds::HeldPublishService;
 use cresset_control::publish::types::CancelPublishRequest;
 use cresset_control::review::ReviewService;
 use cresset_control::review::types::ReviewDecisionRequest;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
 use cresset_hub::publish::read_with_warnings;
@@ -65,7 +65,14 @@ impl DecisionQueues {
         kind: PendingKind,
         id: u64,
     ) -> Result<Option<PendingSummary>, ServiceError> {
-        self.item(kind, id)?.map_or(Ok(None), |item| self.line(reader, &item))
+        let Some(item) = self.item(kind, id)? else { return Ok(None) };
+        self.line(reader, &item)
+    }
+
+    /// Fails, with the same error, if an item is absent or hidden from the reader.
+    pub(super) fn require_visible(&self, reader: &Reader<'_>, kind: PendingKind, id: u64) -> Result<(), ServiceError> {
+        self.summary(reader, kind, id)?.ok_or_else(absent)?;
+        Ok(())
     }
 
     /// Opens one item other than a plan; `None` if it is absent or hidden.
@@ -77,36 +84,49 @@ impl DecisionQueues {
     ) -> Result<Option<PendingDetails>, ServiceError> {
         let Some(item) = self.item(kind, id)? else { return Ok(None) };
         let Some(summary) = self.line(reader, &item)? else { return Ok(None) };
-        let view = match (&item.entry, self.object(&item).zip(self.load(&item))) {
-            (QueuePayload::Received(case), _) => {
-                self.reviews.handle(case)?.map_or(Ok(None), |handle| reader.with_red().open(&handle))?
+        let view = self.open_content(reader, &item)?;
+
+        // Each kind of item adds its own details. An obstacle is a reason why it cannot be admitted or released.
+        let mut questions = Vec::new();
+        let mut options = ReleaseOptions::default();
+        let mut replaces = Vec::new();
+        let mut obstacle = None;
+        match &item.entry {
+            QueuePayload::Received(case) => obstacle = case.reason.remedy().map(str::to_owned),
+            QueuePayload::Review(case) => {
+                questions = self.questions(id, case)?;
+                options = self.terms(case);
             }
-            (_, Some((object, whole))) => object.open(reader, whole)?,
-            (_, None) => None,
-        };
-        let (questions, terms) = match &item.entry {
-            QueuePayload::Review(case) => (self.questions(id, case)?, self.terms(case)),
-            _ => Default::default(),
-        };
-        let (replaces, is_taken) = match &item.entry {
-            QueuePayload::Contribution(_) => {
-                let replaces = self.submissions.replaced(&self.documents.accounts, id)?;
-                let is_taken = replaces.iter().any(|replaced| replaced.foreign);
-                (replaces.into_iter().map(|replaced| replaced.id).collect(), is_taken)
+            QueuePayload::Contribution(contribution) => {
+                let replaced = self.submissions.replaced(&self.documents.accounts, id)?;
+                if contribution.taken || replaced.iter().any(|object| object.foreign) {
+                    let reason = "somebody else publishes an object with its UUID, or with one of its STIX ids";
+                    obstacle = Some(reason.to_owned());
+                }
+                replaces = replaced.into_iter().map(|object| object.id).collect();
             }
-            _ => Default::default(),
-        };
-        let obstacle = match &item.entry {
-            QueuePayload::Received(case) => case.reason.remedy().map(str::to_owned),
-            QueuePayload::Contribution(one) => (one.taken || is_taken)
-                .then(|| "somebody else publishes an object with its UUID, or with one of its STIX ids".to_owned()),
-            QueuePayload::Hold(held) => held.refused.clone(),
-            QueuePayload::Review(_) | QueuePayload::Plan(_) => None,
-        };
-        Ok(view.map(|view| PendingDetails { summary, view, questions, terms, obstacle, replaces }))
+            QueuePayload::Hold(held) => obstacle = held.refused.clone(),
+            QueuePayload::Plan(_) => {}
+        }
+
+        let Some(view) = view else { return Ok(None) };
+        Ok(Some(PendingDetails { summary, view, questions, terms: options, obstacle, replaces }))
     }
 
-    /// Carries out a decision, and records it with the reason.
+    /// Opens the first object of an item under the reader's policy. Reads of TLP:RED are logged.
+    fn open_content(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<AuthorisedView>, ServiceError> {
+        if let QueuePayload::Received(case) = &item.entry {
+            let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
+            return Ok(reader.with_red().open(&handle)?);
+        }
+
+        match (self.object(item), self.load(item)) {
+            (Some(object), Some(whole)) => object.open(reader, whole),
+            _ => Ok(None),
+        }
+    }
+
+    /// Admits or rejects a queued item that the reader may see, and records the decision with its reason.
     pub(crate) fn decide(
         &self,
         reader: &Reader<'_>,
@@ -115,7 +135,8 @@ impl DecisionQueues {
         decision: QueueDecision,
         reason: &str,
     ) -> Result<(), ServiceError> {
-        self.summary(reader, kind, id)?.ok_or_else(absent)?;
+        self.require_visible(reader, kind, id)?;
+
         let caller = caller(reader);
         let reason = reason.to_owned();
         match (kind, decision) {
@@ -123,6 +144,8 @@ impl DecisionQueues {
                 self.reviews.decide_case(caller, ReviewDecisionRequest::Release { id, reason }).map(drop)
             }
             (_, QueueDecision::Admit) => Err(ServiceError::usage("only another hub's object can be admitted")),
+
+            // Each queue has its own way to reject an item.
             (PendingKind::Received | PendingKind::Review, QueueDecision::Reject) => {
                 self.reviews.decide_case(caller, ReviewDecisionRequest::Drop { id, reason }).map(drop)
             }
@@ -131,7 +154,8 @@ impl DecisionQueues {
                 self.submissions.refuse_contribution(&self.documents.accounts, caller, request).map(drop)
             }
             (PendingKind::Plan, QueueDecision::Reject) => {
-                self.plans.pending.remove(id).then_some(()).ok_or_else(absent)
+                let existed = self.plans.pending.remove(id);
+                if existed { Ok(()) } else { Err(absent()) }
             }
             (PendingKind::Hold, QueueDecision::Reject) => {
                 self.holds.undo(caller, CancelPublishRequest { id, reason }).map(drop)
@@ -139,31 +163,38 @@ impl DecisionQueues {
         }
     }
 
+    /// Loads the items of the queues in `kinds`, without applying any reader's policy.
     fn items(&self, kinds: &[PendingKind]) -> Result<Vec<QueueItem>, ServiceError> {
         let publisher = &self.documents.publisher;
         let mut items = Vec::new();
         let mut add = |kind, id, since, due, entry| items.push(QueueItem { kind, id, since, due, entry });
+
+        // Received and own review cases share one queue, so asking for either kind returns both.
         if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
             for (number, case) in review::cases(&publisher.review)? {
                 let since = case.since();
                 let due = Some(review::due(&publisher.review, &case));
                 let (kind, entry) = match case {
-                    review::ReviewQueueCase::Received(it) => (PendingKind::Received, QueuePayload::Received(it)),
-                    review::ReviewQueueCase::Own(it) => (PendingKind::Review, QueuePayload::Review(it)),
+                    review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
+                    review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
                 };
                 add(kind, number.0, since, due, entry);
             }
         }
+
         if kinds.contains(&PendingKind::Contribution) {
-            for one in self.submissions.contributions(&self.documents.accounts)?.contributions {
-                add(PendingKind::Contribution, one.id, UnixSeconds(one.since), None, QueuePayload::Contribution(one));
+            for contribution in self.submissions.contributions(&self.documents.accounts)?.contributions {
+                let since = UnixSeconds(contribution.since);
+                add(PendingKind::Contribution, contribution.id, since, None, QueuePayload::Contribution(contribution));
             }
         }
+
         if kinds.contains(&PendingKind::Plan) {
             for plan in self.plans.current()? {
                 add(PendingKind::Plan, plan.id, plan.plan.made, Some(plan.expires()), QueuePayload::Plan(plan));
             }
         }
+
         if kinds.contains(&PendingKind::Hold) {
             for (number, held) in hold::list(publisher)? {
                 add(PendingKind::Hold, number.0, held.since, Some(held.due), QueuePayload::Hold(held));
@@ -176,30 +207,36 @@ impl DecisionQueues {
         Ok(self.items(&[kind])?.into_iter().find(|item| item.kind == kind && item.id == id))
     }
 
+    /// Summarises a queue item for a list: its title, where it came from and why it waits. `None` if it is hidden.
     fn line(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<PendingSummary>, ServiceError> {
         let (source, reason) = match &item.entry {
             QueuePayload::Received(case) => return self.received_line(reader, item, case),
             QueuePayload::Plan(plan) => return self.plans.summary(reader, plan),
             QueuePayload::Review(case) => {
-                let words: Vec<&str> = case.questions.iter().map(|question| question.words.as_str()).collect();
-                (case.source.clone(), words.join("; "))
+                let questions: Vec<&str> = case.questions.iter().map(|question| question.words.as_str()).collect();
+                (case.source.clone(), questions.join("; "))
             }
-            QueuePayload::Contribution(one) => (one.organisation.clone(), format!("submitted by {}", one.account)),
+            QueuePayload::Contribution(contribution) => {
+                (contribution.organisation.clone(), format!("submitted by {}", contribution.account))
+            }
             QueuePayload::Hold(held) => {
-                let by = held.publisher.map(|user| user_name(&self.documents.accounts, user)).unwrap_or_default();
+                let publisher =
+                    held.publisher.map(|user| user_name(&self.documents.accounts, user)).unwrap_or_default();
                 let reason = if held.refused.is_some() { "could not be sent" } else { "will be sent unless cancelled" };
-                (by, reason.to_owned())
+                (publisher, reason.to_owned())
             }
         };
+
         let Some(object) = self.object(item) else { return Ok(None) };
+        let Some(content) = self.documents.line(reader, &object, || self.load(item))? else { return Ok(None) };
+
+        // A review case's source comes from its document, so hide it along with a TLP:RED title.
+        let source = if content.title == CLOSED_TITLE { String::new() } else { source };
         let QueueItem { kind, id, since, due, .. } = *item;
-        Ok(self.documents.line(reader, &object, || self.load(item))?.map(|line| {
-            // A review case's source comes from its document, so hide it along with a TLP:RED title.
-            let source = if line.title == CLOSED_TITLE { String::new() } else { source };
-            PendingSummary { kind, id, title: line.title, tlp: line.tlp, source, reason, since, due }
-        }))
+        Ok(Some(PendingSummary { kind, id, title: content.title, tlp: content.tlp, source, reason, since, due }))
     }
 
+    /// Summarises another hub's object that is held for review; `None` if the reader may see none of it.
     fn received_line(
         &self,
         reader: &Reader<'_>,
@@ -208,13 +245,19 @@ impl DecisionQueues {
     ) -> Result<Option<PendingSummary>, ServiceError> {
         let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
         let Some(grant) = reader.with_red().superseded_grant(&handle)? else { return Ok(None) };
+
+        // Read the title without TLP:RED access, so that listing an item never causes a logged read.
         let title = match reader.superseded_grant(&handle)? {
-            Some(open) => reader.describe(&handle, &open)?.title.unwrap_or_default().to_owned(),
+            Some(title_grant) => reader.describe(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
             None => CLOSED_TITLE.to_owned(),
         };
+
         let snapshot = self.documents.publisher.membership.snapshot();
-        let owner = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous());
-        let source = owner.map(|hub| format!("{} {}", hub.country, hub.domain)).unwrap_or_default();
+        let source = match snapshot.roster.hub(&handle.origin) {
+            Some(hub) if !grant.is_anonymous() => format!("{} {}", hub.country, hub.domain),
+            _ => String::new(),
+        };
+
         // The detailed reason may count or quote units that the reader may not see.
         let reason = if grant.is_unrestricted() { case.words.clone() } else { case.reason.code().replace('-', " ") };
         let QueueItem { kind, id, since, due, .. } = *item;
@@ -225,8 +268,8 @@ impl DecisionQueues {
     fn object(&self, item: &QueueItem) -> Option<UnpublishedObject> {
         let (object, author) = match &item.entry {
             QueuePayload::Review(case) => ((case.uuid, case.version), None),
-            QueuePayload::Contribution(one) => {
-                ((ObjectUuid::parse_hyphenated(&one.event).ok()?, ObjectVersion(one.version)), None)
+            QueuePayload::Contribution(contribution) => {
+                ((ObjectUuid::parse_hyphenated(&contribution.event).ok()?, ObjectVersion(contribution.version)), None)
             }
             QueuePayload::Hold(held) => (*held.objects.first()?, held.publisher),
             QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
@@ -240,8 +283,8 @@ impl DecisionQueues {
         let number = QueueNumber(item.id);
         let (media_type, document) = match &item.entry {
             QueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.document(number).ok()?),
-            QueuePayload::Contribution(one) => {
-                (one.media_type.clone(), self.submissions.document(&self.documents.accounts, item.id).ok()?.1)
+            QueuePayload::Contribution(contribution) => {
+                (contribution.media_type.clone(), self.submissions.document(&self.documents.accounts, item.id).ok()?.1)
             }
             QueuePayload::Hold(_) => {
                 let (plan, document) = hold::planned(&self.documents.publisher, number).ok()??;

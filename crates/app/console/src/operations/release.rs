@@ -120,7 +120,7 @@ pub(crate) struct UnitGroupDecision {
 
 impl UnitGroupDecision {
     /// The description of the deciding rule.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe_rule(&self) -> String {
         self.rule.as_ref().map_or_else(|| "no rule permits it".to_owned(), |rule| without_options(&rule.words))
     }
 

@@ -38,13 +38,18 @@ impl WithdrawalRegister {
         class: Class,
         reason: &str,
     ) -> Result<(), ServiceError> {
-        let newest = reader.versions(object)?.pop().filter(|newest| newest.origin == self.hub);
-        // Accept an object that is already withdrawn, because its withdrawal can be raised to a stricter class.
-        if newest.map_or(Ok(None), |newest| reader.with_red().superseded_grant(&newest))?.is_none() {
+        // `superseded_grant` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
+        // stricter class.
+        let is_own_and_visible = match reader.versions(object)?.pop() {
+            Some(newest) if newest.origin == self.hub => reader.with_red().superseded_grant(&newest)?.is_some(),
+            _ => false,
+        };
+        if !is_own_and_visible {
             return Err(ServiceError::not_found_text(
                 "this hub has published no such object that your account may see",
             ));
         }
+
         let class = class_name(class).to_owned();
         let request = WithdrawRequest {
             object: object.hyphenated(),
@@ -66,6 +71,7 @@ impl WithdrawalRegister {
         recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));
         let own = recalls.iter().filter_map(|recall| self.shown(reader, recall).transpose());
         let mut list = WithdrawalList { own: own.take(limit).collect::<Result<_, _>>()?, received: Vec::new() };
+
         let mut cases = self.withdrawals.cases()?;
         cases.retain(|case| case.origin != self.hub);
         cases.sort_by_key(|case| std::cmp::Reverse(case.since));
@@ -83,7 +89,8 @@ impl WithdrawalRegister {
 
     /// This hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
     pub(crate) fn own(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<OwnWithdrawal>, ServiceError> {
-        self.withdrawals.recall(object)?.map_or(Ok(None), |recall| self.shown(reader, &recall))
+        let Some(recall) = self.withdrawals.recall(object)? else { return Ok(None) };
+        self.shown(reader, &recall)
     }
 
     /// Another hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
@@ -119,6 +126,7 @@ impl WithdrawalRegister {
             return Err(ServiceError::usage("the copy is under a legal hold")
                 .hint("release the hold first, with `cresset legal-hold release`"));
         }
+
         let request = ConfirmDestructionRequest { object: Some(object.hyphenated()), from: None, reason };
         self.recalls.confirm(caller(reader), request).map(drop)
     }

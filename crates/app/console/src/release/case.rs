@@ -39,10 +39,13 @@ struct CasePage {
     signs: &'static [(&'static str, &'static str)],
 }
 
+/// Renders a queued item's content, with the form on which an operator decides about it.
 pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
-    let PendingDetails { summary: item, view, questions, terms, obstacle, replaces } = case;
+    let PendingDetails { summary: item, view, questions, terms: options, obstacle, replaces } = case;
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
+
+    // The form asks only what is still open. For a contribution, its author has decided all but the recipients.
     let choices = match item.kind {
         PendingKind::Contribution => ReleaseFormChoices::of_contribution(&context.hub),
         _ => ReleaseFormChoices {
@@ -51,9 +54,10 @@ pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> P
             ..ReleaseFormChoices::new(&context.hub)
         },
     };
+
     let page = CasePage {
         page: viewer.page(navigation::RELEASE, units::heading(context, &view)),
-        form: terms::fill_in(form, &terms),
+        form: terms::fill_in(form, &options),
         item,
         obstacle,
         replaces,
@@ -67,11 +71,11 @@ pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> P
 }
 
 impl CasePage {
-    fn replaced(&self) -> String {
+    fn format_replaced_ids(&self) -> String {
         abridged(&self.replaces, REPLACED_MAX)
     }
 
-    fn is(&self, slug: &str) -> bool {
+    fn is_in_queue(&self, slug: &str) -> bool {
         self.item.kind.name() == slug
     }
 }

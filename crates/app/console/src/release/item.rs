@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_hub::publish::response::{PublishResponse, PublishedObject};
+use cresset_hub::publish::response::PublishedObject;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with};
 
@@ -43,7 +43,7 @@ enum PendingItemAction {
 
 enum ActionResult {
     /// The path of the page that shows the result.
-    See(String),
+    Redirect(String),
     Released(Vec<PublishedObject>),
 }
 
@@ -57,6 +57,7 @@ pub(super) async fn show(
     page(operations, viewer, item(&address)?, FormFields::default().with("page", query.text("page"))).await
 }
 
+/// Carries out the action that an operator has chosen for a pending item. If it is refused, shows the item again.
 pub(super) async fn act(
     State(operations): Operations,
     viewer: Viewer,
@@ -64,22 +65,28 @@ pub(super) async fn act(
     Form { fields: mut form, .. }: Form,
 ) -> PageResult {
     let (kind, id) = item(&address)?;
-    if form.optional("action").is_some() {
-        viewer.require_operator()?;
-        let action = PendingItemAction::read(&mut form, kind, id)?;
-        if form.is_valid() {
-            let operations = operations.clone();
-            let method = viewer.method;
-            match viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await? {
-                Ok(ActionResult::See(path)) => return Ok(Redirect::to(&path).into_response()),
-                Ok(ActionResult::Released(objects)) => {
-                    let page = viewer.page(navigation::RELEASE, ReleasedPage::title(&objects));
-                    return render(&ReleasedPage { page, objects });
-                }
-                Err(error) => form.refuse("", error)?,
+
+    // A form without an action only opens TLP:RED or turns the page, which needs no operator.
+    if form.optional("action").is_none() {
+        return page(operations, viewer, (kind, id), form).await;
+    }
+
+    viewer.require_operator()?;
+    let action = PendingItemAction::read(&mut form, kind, id)?;
+    if form.is_valid() {
+        let operations = operations.clone();
+        let method = viewer.method;
+        let result = viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await?;
+        match result {
+            Ok(ActionResult::Redirect(path)) => return Ok(Redirect::to(&path).into_response()),
+            Ok(ActionResult::Released(objects)) => {
+                let page = viewer.page(navigation::RELEASE, ReleasedPage::title(&objects));
+                return render(&ReleasedPage { page, objects });
             }
+            Err(error) => form.refuse("", error)?,
         }
     }
+
     page(operations, viewer, (kind, id), form).await
 }
 
@@ -88,6 +95,7 @@ fn item(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageE
     kind.zip(id.parse().ok()).ok_or_else(PageError::not_found)
 }
 
+/// Renders a pending item. If it has TLP:RED content, first asks whether to open it, because that read is logged.
 async fn page(
     operations: OperatorServices,
     viewer: Viewer,
@@ -95,51 +103,60 @@ async fn page(
     form: FormFields,
 ) -> PageResult {
     let person = viewer.clone();
-    let draw = move |reader: &Reader<'_>| {
+    let render_page = move |reader: &Reader<'_>| {
         let summary = operations.queue.summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
         let is_red = summary.tlp == Tlp::Red;
+
         // Skip the TLP:RED prompt for the uploader, who already knows the content.
         let is_author = kind == PendingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
             let page = person.page(navigation::RELEASE, summary.title);
             return render_with(form.status(), &TlpRedPromptPage { page, form });
         }
+
         if kind == PendingKind::Plan {
             let plan = operations.releases.plan(reader, id)?.ok_or_else(PageError::not_found)?;
             return plan::draw(&person, plan, form, is_red);
         }
-        case::draw(&person, operations.queue.case(reader, kind, id)?.ok_or_else(PageError::not_found)?, form)
+        let details = operations.queue.case(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+        case::draw(&person, details, form)
     };
-    viewer.read(draw).await
+    viewer.read(render_page).await
+}
+
+/// Reads the digest with which a person confirms the plan that they have read. Its absence is an error in the form.
+fn read_confirmed_digest(form: &mut FormFields) -> String {
+    form.optional("digest").unwrap_or_else(|| {
+        form.reject("digest", "Confirm that you have read this plan.");
+        String::new()
+    })
 }
 
 impl PendingItemAction {
     /// Parses the requested action, and adds any field errors to the form.
     fn read(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
-        let digest = |form: &mut FormFields| {
-            form.optional("digest").unwrap_or_else(|| {
-                form.reject("digest", "Confirm that you have read this plan.");
-                String::new()
-            })
-        };
-        let draft = |source, form: &mut FormFields| Self::Plan(source, terms::read(form));
-        Ok(match (form.text("action").to_owned().as_str(), kind) {
+        let action = form.text("action").to_owned();
+        Ok(match (action.as_str(), kind) {
             ("admit", PendingKind::Received) => Self::Decide(QueueDecision::Admit, form.reason()),
             ("reject", PendingKind::Plan | PendingKind::Hold) => Self::Decide(QueueDecision::Reject, String::new()),
             ("reject", _) => Self::Decide(QueueDecision::Reject, form.reason()),
+
             ("plan", PendingKind::Review) => {
-                draft(DocumentSource::Review { id, role: form.optional("role"), signs: form.optional("signs") }, form)
+                let source = DocumentSource::Review { id, role: form.optional("role"), signs: form.optional("signs") };
+                Self::Plan(source, terms::read(form))
             }
-            ("plan", PendingKind::Contribution) => draft(DocumentSource::Contribution(id), form),
-            ("plan", PendingKind::Plan) => draft(DocumentSource::Plan(id), form),
-            ("approve", PendingKind::Plan) => Self::Approve(digest(form)),
+            ("plan", PendingKind::Contribution) => Self::Plan(DocumentSource::Contribution(id), terms::read(form)),
+            ("plan", PendingKind::Plan) => Self::Plan(DocumentSource::Plan(id), terms::read(form)),
+
+            ("approve", PendingKind::Plan) => Self::Approve(read_confirmed_digest(form)),
             ("release", PendingKind::Plan) => {
-                Self::Release { digest: digest(form), is_text_read: form.has("text_read", "yes") }
+                Self::Release { digest: read_confirmed_digest(form), is_text_read: form.has("text_read", "yes") }
             }
             _ => return Err(PageError::bad_request("That cannot be done with this item.")),
         })
     }
 
+    /// Carries out the action on item `id` of the queue `kind`, and says what to show next.
     fn run(
         self,
         operations: &OperatorServices,
@@ -149,22 +166,27 @@ impl PendingItemAction {
         id: u64,
     ) -> Result<ActionResult, ServiceError> {
         let OperatorServices { queue, releases, .. } = operations;
+
         Ok(match self {
             Self::Decide(decision, reason) => {
                 queue.decide(reader, kind, id, decision, &reason)?;
                 let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
-                ActionResult::See(format!("/release?done={done}"))
+                ActionResult::Redirect(format!("/release?done={done}"))
             }
-            Self::Plan(source, terms) => {
-                ActionResult::See(PendingKind::Plan.path(releases.prepare(reader, source, terms)?))
+            Self::Plan(source, options) => {
+                let plan_id = releases.prepare(reader, source, options)?;
+                ActionResult::Redirect(PendingKind::Plan.path(plan_id))
             }
             Self::Approve(digest) => {
-                releases.approve(reader, method, id, &digest).map(|()| ActionResult::See(kind.path(id)))?
+                releases.approve(reader, method, id, &digest)?;
+                ActionResult::Redirect(kind.path(id))
             }
             Self::Release { digest, is_text_read } => {
-                match releases.release(reader, method, id, &digest, is_text_read)? {
-                    PublishResponse { hold: Some(hold), .. } => ActionResult::See(PendingKind::Hold.path(hold.id)),
-                    released => ActionResult::Released(released.objects),
+                let response = releases.release(reader, method, id, &digest, is_text_read)?;
+                match response.hold {
+                    // A delayed release can still be cancelled on its own page.
+                    Some(hold) => ActionResult::Redirect(PendingKind::Hold.path(hold.id)),
+                    None => ActionResult::Released(response.objects),
                 }
             }
         })
@@ -183,18 +205,18 @@ impl ReleasedPage {
     }
 
     /// What became of the earlier versions at other hubs. Nothing did unless the object was logged.
-    fn earlier_versions(object: &PublishedObject) -> Vec<String> {
+    fn describe_earlier_versions(object: &PublishedObject) -> Vec<String> {
         if object.release.is_none() {
             return Vec::new();
         }
         object.earlier.iter().map(|earlier| earlier.summary(object)).collect()
     }
 
-    fn refusal(object: &PublishedObject) -> Option<&str> {
+    fn refusal_reason(object: &PublishedObject) -> Option<&str> {
         object.refused.as_deref().or(object.not_released.as_ref().map(|why| why.reason.as_str()))
     }
 
-    fn recipients(object: &PublishedObject) -> String {
+    fn format_recipients(object: &PublishedObject) -> String {
         let hubs = object.hubs.iter().filter(|hub| !hub.released.is_empty());
         Vec::from_iter(hubs.map(|hub| hub.country.as_str())).join(", ")
     }

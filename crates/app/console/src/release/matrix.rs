@@ -50,27 +50,33 @@ pub(super) struct PlanMatrixReason {
 }
 
 impl PlanMatrix {
-    /// `range` indexes the concatenated units of all objects.
+    /// Builds one page of a plan's table. `range` indexes the concatenated units of all objects.
     pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
         let mut matrix = Self { sections: Vec::new(), reasons: Vec::new(), recipients: Vec::new() };
+
+        // Reasons and recipients come from the whole plan, so that they are the same on every page.
         for hub in objects.iter().flat_map(|object| &object.hubs) {
             for reason in hub.outcomes.iter().map(PlanMatrixReason::of) {
                 if !matrix.reasons.contains(&reason) {
                     matrix.reasons.push(reason);
                 }
             }
-            matrix.recipients.extend((released(hub) > 0).then(|| country(&hub.country)));
+            if released(hub) > 0 {
+                matrix.recipients.push(country(&hub.country));
+            }
         }
         matrix.recipients.sort();
         matrix.recipients.dedup();
-        let mut first = 0;
+
+        // Each object that has units within `range` gets a section.
+        let mut offset = 0;
         for object in objects {
-            let units = object.view.view().units().len();
-            let part = range.start.saturating_sub(first)..range.end.saturating_sub(first).min(units);
+            let unit_count = object.view.view().units().len();
+            let part = range.start.saturating_sub(offset)..range.end.saturating_sub(offset).min(unit_count);
             if !part.is_empty() {
                 matrix.sections.push(matrix.section(context, object, part));
             }
-            first += units;
+            offset += unit_count;
         }
         matrix
     }
@@ -114,7 +120,7 @@ fn released(hub: &HubPlan) -> usize {
 
 impl PlanMatrixReason {
     fn of(outcome: &UnitGroupDecision) -> Self {
-        let words = outcome.words();
+        let words = outcome.describe_rule();
         Self { is_released: outcome.is_released, words, source: outcome.source(), changes: outcome.changes.join(", ") }
     }
 

@@ -23,24 +23,34 @@ struct PlanPage {
     may_release: bool,
 }
 
+/// Renders a release plan, with the buttons to approve or release it if the viewer may.
 pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_red: bool) -> PageResult {
     let context = viewer.context();
-    let me = user_number(&viewer.account.id);
-    let pager = Pager::new(&form, plan.objects.iter().map(|object| object.view.view().units().len()).sum(), is_red);
+    let unit_count = plan.objects.iter().map(|object| object.view.view().units().len()).sum();
+    let pager = Pager::new(&form, unit_count, is_red);
     let matrix = PlanMatrix::new(context, &plan.objects, pager.range());
-    let needs_sign_in = !plan.second_person.is_empty() && !context.publisher.policy.second_person.counts(viewer.method);
-    let is_open = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
-    let needs_other = !plan.second_person.is_empty() && plan.approvals.iter().all(|approval| approval.user == me);
-    let choices = if plan.is_contribution { ReleaseFormChoices::of_contribution } else { ReleaseFormChoices::new };
+
+    // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
+    let user = user_number(&viewer.account.id);
+    let needs_two_people = !plan.second_person.is_empty();
+    let needs_sign_in = needs_two_people && !context.publisher.policy.second_person.counts(viewer.method);
+    let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
+    let may_decide = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
+
+    let choices = if plan.is_contribution {
+        ReleaseFormChoices::of_contribution(&context.hub)
+    } else {
+        ReleaseFormChoices::new(&context.hub)
+    };
     let page = PlanPage {
         page: viewer.page(navigation::RELEASE, "Dry run"),
         form: terms::fill_in(form, &plan.terms),
         matrix,
         pager,
-        choices: choices(&context.hub),
+        choices,
         needs_sign_in,
-        may_approve: is_open && needs_other && plan.approvals.is_empty() && plan.made.user != me,
-        may_release: is_open && !needs_other,
+        may_approve: may_decide && needs_other_approver && plan.approvals.is_empty() && plan.made.user != user,
+        may_release: may_decide && !needs_other_approver,
         plan,
     };
     render_with(page.form.status(), &page)

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, render_with};
 
 use super::terms::{self, ReleaseFormChoices};
 use crate::navigation;
@@ -43,40 +43,67 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer, form: Fo
     render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
 }
 
+/// Makes a release plan from an uploaded or pasted document, and leads to it. On an error, shows the form again.
 pub(super) async fn dry_run(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
     viewer.require_operator()?;
     let Form { fields: mut form, mut files } = submitted;
-    let terms = terms::read(&mut form);
-    let (field, content) = match (files.pop(), form.optional("text")) {
-        (Some(_), Some(_)) => ("file", Err("Choose a file or paste one, not both.".to_owned())),
-        (Some(file), None) => ("file", Ok(file.bytes)),
-        (None, Some(text)) => ("text", Ok(text.into_bytes())),
-        (None, None) => ("file", Err("Choose a file, or paste one.".to_owned())),
-    };
-    match content {
-        Err(reason) => form.reject(field, reason),
-        Ok(content) if content.len() > FILE_BYTES_MAX => {
-            form.reject(field, format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20));
+    let options = terms::read(&mut form);
+    let document = read_document(&mut form, files.pop());
+
+    if let Some(SubmittedDocument { field, content }) = document
+        && form.is_valid()
+    {
+        let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
+        let releases = state.releases.clone();
+        match viewer.read(move |reader| Ok(releases.prepare(reader, source, options))).await? {
+            Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
+            Err(error) => form.refuse(field, error)?,
         }
-        Ok(content) if form.is_valid() => {
-            let not_inspected = form.has("not_inspected", "yes");
-            let query = PublishQuery {
-                format: (not_inspected || form.has("unchanged", "yes")).then(|| "file".to_owned()),
-                title: form.optional("title"),
-                encoding: form.optional("encoding"),
-                columns: form.optional("columns"),
-                seen: form.optional("seen"),
-                not_inspected,
-                ..PublishQuery::default()
-            };
-            let source = DocumentSource::File(content, Box::new(query));
-            let releases = state.releases.clone();
-            match viewer.read(move |reader| Ok(releases.prepare(reader, source, terms))).await? {
-                Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
-                Err(error) => form.refuse(field, error)?,
-            }
-        }
-        Ok(_) => {}
     }
+
     show(state, viewer, form).await
+}
+
+struct SubmittedDocument {
+    /// The form field that it came in, where its errors are shown.
+    field: &'static str,
+    content: Vec<u8>,
+}
+
+/// Takes the uploaded file or the pasted text. Adds an error to the form unless there is exactly one, of allowed size.
+fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<SubmittedDocument> {
+    let document = match (file, form.optional("text")) {
+        (Some(file), None) => SubmittedDocument { field: "file", content: file.bytes },
+        (None, Some(text)) => SubmittedDocument { field: "text", content: text.into_bytes() },
+        (Some(_), Some(_)) => {
+            form.reject("file", "Choose a file or paste one, not both.");
+            return None;
+        }
+        (None, None) => {
+            form.reject("file", "Choose a file, or paste one.");
+            return None;
+        }
+    };
+
+    if document.content.len() > FILE_BYTES_MAX {
+        let reason = format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20);
+        form.reject(document.field, reason);
+        return None;
+    }
+    Some(document)
+}
+
+/// Reads the fields that say how to interpret the document.
+fn read_import_options(form: &FormFields) -> PublishQuery {
+    let not_inspected = form.has("not_inspected", "yes");
+    let is_plain_file = not_inspected || form.has("unchanged", "yes");
+    PublishQuery {
+        format: is_plain_file.then(|| "file".to_owned()),
+        title: form.optional("title"),
+        encoding: form.optional("encoding"),
+        columns: form.optional("columns"),
+        seen: form.optional("seen"),
+        not_inspected,
+        ..PublishQuery::default()
+    }
 }

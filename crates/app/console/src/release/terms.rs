@@ -57,17 +57,17 @@ pub(super) fn read(form: &mut FormFields) -> ReleaseOptions {
     }
 }
 
-/// Prefills the form with `terms`, unless the user has just submitted these fields.
-pub(super) fn fill_in(form: FormFields, terms: &ReleaseOptions) -> FormFields {
+/// Prefills the form with `options`, unless the user has just submitted these fields.
+pub(super) fn fill_in(form: FormFields, options: &ReleaseOptions) -> FormFields {
     if form.has("action", "plan") {
         return form;
     }
     let flag = |name, is_set: bool| is_set.then(|| (name, "yes".to_owned()));
-    let values = (terms.to.iter().map(|hub| ("to", hub.clone())))
-        .chain(terms.groups.iter().map(|group| ("group", group.clone())))
-        .chain(terms.label.clone().map(|label| ("label", label)))
-        .chain(terms.hold_s.map(|seconds| ("hold", seconds.to_string())))
-        .chain(flag("widen", terms.widens_distribution))
-        .chain(flag("urgent", terms.is_urgent));
+    let values = (options.to.iter().map(|hub| ("to", hub.clone())))
+        .chain(options.groups.iter().map(|group| ("group", group.clone())))
+        .chain(options.label.clone().map(|label| ("label", label)))
+        .chain(options.hold_s.map(|seconds| ("hold", seconds.to_string())))
+        .chain(flag("widen", options.widens_distribution))
+        .chain(flag("urgent", options.is_urgent));
     values.fold(form, |form, (name, value)| form.with(name, value))
 }

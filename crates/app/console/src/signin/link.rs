@@ -24,6 +24,7 @@ fn find(accounts: &AccountIndex, wanted: Option<&str>) -> Result<Arc<Account>, S
         wanted.is_none_or(|wanted| account.id.to_string() == wanted || account.name.eq_ignore_ascii_case(wanted))
     };
     let people = accounts.all().filter(|account| account.is_enabled() && Role::of(account).is_some());
+
     match people.filter(is_wanted).collect::<Vec<_>>().as_slice() {
         [account] => Ok(Arc::clone(account)),
         [] => {

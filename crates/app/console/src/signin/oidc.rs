@@ -97,28 +97,37 @@ impl OidcProvider {
 
     /// Exchanges the authorization code for an ID token, and returns the token's subject.
     pub(super) async fn subject(&self, attempt: &SessionSecret, callback: &str, code: &str) -> Result<String, String> {
-        let OidcEndpoints { token, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
+        let OidcEndpoints { token: token_endpoint, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
         let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
-        let (authorization, client) = client_authentication(&self.settings.client_id, secret, *wants_secret_in_body);
+        let (authorization, client_fields) =
+            client_authentication(&self.settings.client_id, secret, *wants_secret_in_body);
+
+        // The PKCE verifier proves that the code was issued for this sign-in attempt.
         let body = Serializer::new(String::new())
             .append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
             .append_pair("redirect_uri", callback)
             .append_pair("code_verifier", &attempt.derive("verifier"))
-            .extend_pairs(client)
+            .extend_pairs(client_fields)
             .finish();
-        let mut request = token.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
+        let mut request =
+            token_endpoint.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let answer =
-            token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
-        let tokens: OidcTokenResponse = serde_json::from_slice(&answer.body).map_err(|_| {
+
+        let response = token_endpoint
+            .send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX)
+            .await
+            .map_err(|error| error.to_string())?;
+        let tokens: OidcTokenResponse = serde_json::from_slice(&response.body).map_err(|_| {
             format!(
                 "the token endpoint returned {} without an ID token: check `client_id` and the secret",
-                answer.status
+                response.status
             )
         })?;
+
+        // The verifier awaits this future only if it needs claims that the ID token lacks.
         let user_info = self.user_info(tokens.access_token.as_deref());
         let subject = verifier.signed_in_subject(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
@@ -141,45 +150,63 @@ impl OidcProvider {
         self.endpoints.get_or_try_init(|| self.discover()).await
     }
 
+    /// Fetches the provider's OpenID configuration, at most once in each [`DISCOVERY_PAUSE`].
     async fn discover(&self) -> Result<OidcEndpoints, String> {
-        let mut last = self.last_discovery.lock().await;
-        if last.is_some_and(|last| last.elapsed() < DISCOVERY_PAUSE) {
+        let mut last_attempt = self.last_discovery.lock().await;
+        if last_attempt.is_some_and(|last_attempt| last_attempt.elapsed() < DISCOVERY_PAUSE) {
             return Err("OpenID discovery failed a moment ago; try again shortly".to_owned());
         }
+
         let request = self.issuer.request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
-        let answer = self.issuer.send(request, ANSWER_BYTES_MAX).await;
-        *last = Some(Instant::now());
-        let answer = answer.map_err(|error| error.to_string())?;
-        let found: OidcDiscoveryDocument = serde_json::from_slice(&answer.body)
-            .map_err(|_| format!("`issuer` returned {} without an OpenID configuration", answer.status))?;
+        let response = self.issuer.send(request, ANSWER_BYTES_MAX).await;
+        *last_attempt = Some(Instant::now());
+
+        let response = response.map_err(|error| error.to_string())?;
+        let document: OidcDiscoveryDocument = serde_json::from_slice(&response.body)
+            .map_err(|_| format!("`issuer` returned {} without an OpenID configuration", response.status))?;
+        self.open_endpoints(document)
+    }
+
+    /// Checks a discovery document, and creates the clients and the token verifier for the endpoints in it.
+    fn open_endpoints(&self, document: OidcDiscoveryDocument) -> Result<OidcEndpoints, String> {
+        // The document must be about the issuer that was asked (OpenID Connect Discovery 1.0 section 4.3).
         let SignOnConfig { issuer, client_id: audience, claim, ca, networks, proxy, .. } = self.settings.clone();
-        if found.issuer != issuer {
-            return Err(format!("the provider reports its issuer as `{}`: set `issuer` to that value", found.issuer));
+        if document.issuer != issuer {
+            return Err(format!(
+                "the provider reports its issuer as `{}`: set `issuer` to that value",
+                document.issuer
+            ));
         }
-        let keys = OidcConfig {
+
+        let verifier_config = OidcConfig {
             issuer,
             access_token_issuer: None,
             audience,
             assistant_audience: None,
             claim,
             keys: None,
-            keys_url: Some(found.jwks_uri),
+            keys_url: Some(document.jwks_uri),
             ca,
             networks,
             proxy,
         };
-        let authorization = Url::parse(&found.authorization_endpoint).ok().filter(|url| url.scheme() == "https");
-        let methods = found.token_endpoint_auth_methods_supported.unwrap_or_default();
+
+        let authorization = match Url::parse(&document.authorization_endpoint) {
+            Ok(url) if url.scheme() == "https" => url,
+            _ => return Err("the provider's authorization endpoint is not an HTTPS URL".to_owned()),
+        };
+
+        let methods = document.token_endpoint_auth_methods_supported.unwrap_or_default();
         let offers = |name: &str| methods.iter().any(|method| method == name);
         Ok(OidcEndpoints {
             wants_secret_in_body: offers("client_secret_post") && !offers("client_secret_basic"),
-            authorization: authorization.ok_or("the provider's authorization endpoint is not an HTTPS URL")?,
-            token: OutboundClient::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
-            user_info: match &found.userinfo_endpoint {
+            authorization,
+            token: OutboundClient::new(&document.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
+            user_info: match &document.userinfo_endpoint {
                 Some(url) => OutboundClient::new(url, &self.egress).map_err(|error| error.to_string()),
                 None => Err("the provider has no `userinfo_endpoint`".to_owned()),
             },
-            verifier: TokenVerifier::open(&keys).map_err(|error| error.to_string())?,
+            verifier: TokenVerifier::open(&verifier_config).map_err(|error| error.to_string())?,
         })
     }
 }

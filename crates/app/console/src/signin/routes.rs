@@ -56,76 +56,81 @@ pub(crate) fn routes(state: Arc<SignInState>) -> Router {
         .with_state(state)
 }
 
-async fn choose(State(door): State<Arc<SignInState>>, extensions: Extensions, query: FormFields) -> PageResult {
-    let certificate = door.certificate_holder(&extensions).map(|account| account.name.clone());
-    render(&SignInPage { next: local_path(query.text("next")), certificate, ..door.page() })
+async fn choose(State(state): State<Arc<SignInState>>, extensions: Extensions, query: FormFields) -> PageResult {
+    let certificate = state.certificate_holder(&extensions).map(|account| account.name.clone());
+    render(&SignInPage { next: local_path(query.text("next")), certificate, ..state.page() })
 }
 
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
-async fn confirm_link(State(door): State<Arc<SignInState>>, query: FormFields) -> PageResult {
-    let Some(link) = SessionSecret::parse(query.text("code")) else { return door.refuse(USED_LINK) };
-    let site = door.site.clone();
+async fn confirm_link(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
+    let Some(link) = SessionSecret::parse(query.text("code")) else { return state.refuse(USED_LINK) };
+    let site = state.site.clone();
     match cresset_tasks::spawn_blocking(move || site.sessions.account(SecretPurpose::Link, &link)).await?? {
         Some((account, _)) => {
-            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() })
+            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.page() })
         }
-        None => door.refuse(USED_LINK),
+        None => state.refuse(USED_LINK),
     }
 }
 
-async fn by_link(State(door): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
-    let form = door.form(&headers, &body)?;
-    let Some(link) = SessionSecret::parse(form.text("code")) else { return door.refuse(USED_LINK) };
-    let site = door.site.clone();
+async fn by_link(State(state): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
+    let form = state.form(&headers, &body)?;
+    let Some(link) = SessionSecret::parse(form.text("code")) else { return state.refuse(USED_LINK) };
+    let site = state.site.clone();
     match cresset_tasks::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
-        Some(account) => door.admit(account, SignInMethod::Link, "/").await,
-        None => door.refuse(USED_LINK),
+        Some(account) => state.admit(account, SignInMethod::Link, "/").await,
+        None => state.refuse(USED_LINK),
     }
 }
 
 async fn by_certificate(
-    State(door): State<Arc<SignInState>>,
+    State(state): State<Arc<SignInState>>,
     extensions: Extensions,
     headers: HeaderMap,
     body: Bytes,
 ) -> PageResult {
-    let form = door.form(&headers, &body)?;
-    match door.certificate_holder(&extensions) {
-        Some(account) => door.admit(account, SignInMethod::Certificate, form.text("next")).await,
-        None => door.refuse("Your browser did not present a certificate that belongs to an account here."),
+    let form = state.form(&headers, &body)?;
+    match state.certificate_holder(&extensions) {
+        Some(account) => state.admit(account, SignInMethod::Certificate, form.text("next")).await,
+        None => state.refuse("Your browser did not present a certificate that belongs to an account here."),
     }
 }
 
-async fn to_provider(State(door): State<Arc<SignInState>>, query: FormFields) -> PageResult {
-    let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
+async fn to_provider(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
+    let provider = state.provider.as_ref().ok_or_else(PageError::not_found)?;
     let attempt = SessionSecret::generate()?;
     let next = BASE64URL_NOPAD.encode(local_path(query.text("next")).as_bytes());
-    let cookie = door.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
-    match provider.authorization_url(&attempt, &door.callback()).await {
+    let cookie = state.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
+    match provider.authorization_url(&attempt, &state.callback()).await {
         Ok(url) => Ok(([cookie], Redirect::to(&url)).into_response()),
-        Err(reason) => door.provider_failed(&reason),
+        Err(reason) => state.provider_failed(&reason),
     }
 }
 
-async fn from_provider(State(door): State<Arc<SignInState>>, headers: HeaderMap, query: FormFields) -> PageResult {
-    let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
-    let (attempt, next) =
-        door.site.cookie(&headers, "signin").and_then(|value| value.split_once('.')).unwrap_or_default();
-    let Some(attempt) = SessionSecret::parse(attempt).filter(|attempt| attempt.derives("state", query.text("state")))
-    else {
-        return door.refuse("This sign-in was not started in this browser. Try again.");
+/// Completes single sign-on when the identity provider sends the browser back with an authorization code.
+async fn from_provider(State(state): State<Arc<SignInState>>, headers: HeaderMap, query: FormFields) -> PageResult {
+    let provider = state.provider.as_ref().ok_or_else(PageError::not_found)?;
+
+    // The cookie holds this attempt's secret and the return path. The `state` parameter must derive from that secret.
+    let cookie = state.site.cookie(&headers, "signin").unwrap_or_default();
+    let (secret, next) = cookie.split_once('.').unwrap_or_default();
+    let attempt = match SessionSecret::parse(secret) {
+        Some(attempt) if attempt.derives("state", query.text("state")) => attempt,
+        _ => return state.refuse("This sign-in was not started in this browser. Try again."),
     };
-    let Some(code) = query.optional("code") else { return door.refuse("The identity provider did not sign you in.") };
-    let subject = match provider.subject(&attempt, &door.callback(), &code).await {
+
+    let Some(code) = query.optional("code") else { return state.refuse("The identity provider did not sign you in.") };
+    let subject = match provider.subject(&attempt, &state.callback(), &code).await {
         Ok(subject) => subject,
-        Err(reason) => return door.provider_failed(&reason),
+        Err(reason) => return state.provider_failed(&reason),
     };
-    let Some(account) = door.site.context.accounts.snapshot().by_subject(&subject).cloned() else {
-        return door
+
+    let Some(account) = state.site.context.accounts.snapshot().by_subject(&subject).cloned() else {
+        return state
             .refuse(&format!("No enabled account has your subject, {subject}. Ask the hub's operator for one."));
     };
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
-    door.admit(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
+    state.admit(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
 }
 
 impl SignInState {
@@ -141,9 +146,12 @@ impl SignInState {
 
     /// Checks the origin to prevent login CSRF. There is no session yet, and so no CSRF token.
     fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<FormFields, PageError> {
-        let foreign =
-            || PageError::forbidden("The form was not sent from this console. Behind a proxy, set `url` in [console].");
-        self.site.is_same_origin(headers).then(|| FormFields::decode(body)).ok_or_else(foreign)
+        if !self.site.is_same_origin(headers) {
+            return Err(PageError::forbidden(
+                "The form was not sent from this console. Behind a proxy, set `url` in [console].",
+            ));
+        }
+        Ok(FormFields::decode(body))
     }
 
     fn certificate_holder(&self, extensions: &Extensions) -> Option<Arc<Account>> {
@@ -155,6 +163,7 @@ impl SignInState {
         if Role::of(&account).is_none() {
             return self.refuse("The console is for people of the hub's own organisation and for auditors.");
         }
+
         let site = self.site.clone();
         let id = account.id;
         let session =

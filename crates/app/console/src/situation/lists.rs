@@ -97,6 +97,7 @@ pub(super) async fn objects(
 
 pub(super) async fn warnings(State((alerts, _)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
     let mut entries = viewer.read(move |reader| Ok(open_warnings(&alerts, reader)?)).await?;
+
     let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
     let (title, condition) = match query.optional("country") {
         Some(code) if is_code(&code) => {
@@ -110,32 +111,48 @@ pub(super) async fn warnings(State((alerts, _)): SituationState, viewer: Viewer,
         }
         None => ("Open warnings".to_owned(), String::new()),
     };
+
     entries.retain(|entry| !entry.exercise);
     let warnings =
         PagedAlertList::page(entries, format!("{WARNINGS_PATH}?{condition}page="), page_number(&query, "page"));
     render(&WarningsPage { page: viewer.page(navigation::SITUATION, title), warnings })
 }
 
+/// Shows the alerts, objects and withdrawals since the viewer's last visit, or of the last 24 hours.
 pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
     let is_day = query.has("hours", 24);
     let last_visit = note_visit(&viewer).await?;
     let page = viewer.page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
-    let wanted = last_visit.filter(|_| !is_day).unwrap_or(page.now.saturating_sub(DAY_S));
-    let since = wanted.max((page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S);
-    let prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });
+
+    // The period cannot reach back further than the history that is kept.
+    let requested_start = match last_visit {
+        Some(time) if !is_day => time,
+        _ => page.now.saturating_sub(DAY_S),
+    };
+    let history_start = (page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S;
+    let since = requested_start.max(history_start);
+
+    // The page has three lists, and each has its own query parameter for paging.
+    let link_prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });
+
+    // Real and open alerts come first, and among them TLP:RED and then the most severe.
     let filter = AlertFilter { open: false, since: Some(since), limit: LIMIT_MAX };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;
     entries.sort_by_key(|entry| {
         (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
     });
-    let warnings = PagedAlertList::page(entries, prefix("warnings"), page_number(&query, "warnings"));
+    let warnings = PagedAlertList::page(entries, link_prefix("warnings"), page_number(&query, "warnings"));
+
     let arrived = ActivitySelection::default().arrived_during(since..u64::MAX);
     let selections = [(arrived.withdrawn(), "withdrawn"), (arrived, "page")];
-    let selections = selections.map(|(selection, name)| (selection, prefix(name), page_number(&query, name)));
+    let selections = selections.map(|(selection, name)| (selection, link_prefix(name), page_number(&query, name)));
     let mut lists = list(&activity, &viewer, selections).await?;
-    let objects = lists.pop().zip(lists.pop());
+    let arrivals = lists.pop();
+    let withdrawals = lists.pop();
+    let objects = arrivals.zip(withdrawals);
+
     let is_first_visit = last_visit.is_none();
-    let is_cut = since > wanted;
+    let is_cut = since > requested_start;
     render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
 }
 
@@ -171,16 +188,16 @@ fn page_number(query: &FormFields, name: &str) -> usize {
 }
 
 impl Paging {
-    fn pages(&self) -> usize {
+    fn page_count(&self) -> usize {
         self.total.div_ceil(PAGE_SIZE).max(1)
     }
 
-    fn previous(&self) -> Option<String> {
-        (self.page > 1).then(|| format!("{}{}", self.prefix, (self.page - 1).min(self.pages())))
+    fn previous_url(&self) -> Option<String> {
+        (self.page > 1).then(|| format!("{}{}", self.prefix, (self.page - 1).min(self.page_count())))
     }
 
-    fn next(&self) -> Option<String> {
-        (self.page < self.pages()).then(|| format!("{}{}", self.prefix, self.page + 1))
+    fn next_url(&self) -> Option<String> {
+        (self.page < self.page_count()).then(|| format!("{}{}", self.prefix, self.page + 1))
     }
 }
 

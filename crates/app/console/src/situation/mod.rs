@@ -14,10 +14,11 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
+use cresset_hub::access::Reader;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::ActivityTracker;
 use cresset_report::{OBJECTS_PATH, open_warnings};
-use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageResult, StatusTone, Viewer, render, text};
+use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
 use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected, note_visit, url};
 use self::trends::Trends;
@@ -56,6 +57,7 @@ pub(crate) fn routes(alerts: Arc<AlertService>, activity: Arc<ActivityTracker>) 
         .with_state((alerts, activity))
 }
 
+/// Shows the open alerts, and the sharing activity of the chosen period.
 async fn show(
     State((alerts, activity)): SituationState,
     files: attachments::AttachmentsExtension,
@@ -65,59 +67,65 @@ async fn show(
     let page = viewer.page(navigation::SITUATION, "Situation");
     let hub = &viewer.context().hub;
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
-    let reading = viewer.read(move |reader| {
-        let filter = AlertFilter { open: true, since: None, limit: SEARCHED_MAX };
-        let all =
-            if reader.principal().client.cleared { alerts.list(&reader.with_red(), &filter)? } else { Vec::new() };
-        let warnings = open_warnings(&alerts, reader)?;
-        let mut attached = BTreeSet::new();
-        let has_sensor = |entry: &&AlertEntry| entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
-        for entry in warnings.iter().take(DRAWN_MAX).filter(has_sensor) {
-            attached.extend(attachments::about(&files, reader, &entry.id, 1)?.first().map(|_| entry.id.clone()));
-        }
-        Ok((warnings, attached, all.iter().filter(|entry| entry.tlp == Tlp::Red).count()))
-    });
-    let (open, counted, visit) = tokio::join!(reading, activity.daily(viewer.account.principal()), note_visit(&viewer));
-    let (warnings, attached, closed) = open?;
-    let _ = visit?;
-    let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));
+
+    let reading = viewer.read(move |reader| OpenAlerts::load(&alerts, &files, reader));
+    let (open, counts, visit) = tokio::join!(reading, activity.daily(viewer.account.principal()), note_visit(&viewer));
+    let OpenAlerts { warnings, attached, red_count } = open?;
+    visit?;
+    let trends = counts?.map(|counts| Trends::of(&counts.days, hub, page.now, days));
+
+    // The page can be printed, so it bears the strictest TLP of anything on it.
     let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
     let marking = labels.max().unwrap_or(Tlp::Clear);
+
     let map = map(&warnings, &attached, trends.as_ref());
-    render(&SituationPage { page, days, marking, warnings, closed, map, trends })
+    render(&SituationPage { page, days, marking, warnings, closed: red_count, map, trends })
 }
 
-/// `attached` contains the ids of alerts that have attachments.
+struct OpenAlerts {
+    warnings: Vec<AlertEntry>,
+    /// The ids of the sensor reports on the map that have attachments.
+    attached: BTreeSet<String>,
+    /// TLP:RED alerts are only counted.
+    red_count: usize,
+}
+
+impl OpenAlerts {
+    fn load(
+        alerts: &AlertService,
+        files: &attachments::AttachmentsExtension,
+        reader: &Reader<'_>,
+    ) -> Result<Self, PageError> {
+        let mut red_count = 0;
+        if reader.principal().client.cleared {
+            let filter = AlertFilter { open: true, since: None, limit: SEARCHED_MAX };
+            red_count = alerts.list(&reader.with_red(), &filter)?.iter().filter(|entry| entry.tlp == Tlp::Red).count();
+        }
+
+        let warnings = open_warnings(alerts, reader)?;
+        let mut attached = BTreeSet::new();
+        for entry in warnings.iter().take(DRAWN_MAX) {
+            let has_sensor = entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
+            if has_sensor && !attachments::about(files, reader, &entry.id, 1)?.is_empty() {
+                attached.insert(entry.id.clone());
+            }
+        }
+        Ok(Self { warnings, attached, red_count })
+    }
+}
+
+/// Draws sharing activity, warnings and sensor reports. `attached` contains the ids of alerts that have
+/// attachments.
 fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> EuropeMap {
     let mut map = EuropeMap::new(
         "Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports",
     );
-    let shared = trends.map(|trends| &trends.by_country).into_iter().flatten();
-    let highest = shared.clone().map(|(_, (objects, _))| *objects).max().unwrap_or(0);
-    for (code, (objects, selection)) in shared {
-        map.link(code, url(selection));
-        let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
-        map.shade(code, CountryShade::of(*objects, highest), title);
+    if let Some(trends) = trends {
+        shade_countries(&mut map, trends);
     }
-    for level in 1..=4u8 {
-        let above = highest * u64::from(level - 1) / 4;
-        let up_to = highest * u64::from(level) / 4;
-        if up_to > above {
-            let limit = if level == 4 { text::counted(up_to, "object") } else { text::number(up_to) };
-            map.legend(CountryShade::Level(level), format!("≤ {limit}"));
-        }
-    }
-    let mut badges = BTreeMap::<&str, (usize, StatusTone)>::new();
-    for entry in warnings.iter().filter(|entry| !entry.exercise) {
-        for code in affected(entry) {
-            let (count, tone) = badges.entry(code).or_insert((0, StatusTone::Idle));
-            (*count, *tone) = (*count + 1, entry.tone().max(*tone));
-        }
-    }
-    for (code, (count, tone)) in badges {
-        let title = format!("{}: {}", text::country(code), text::counted(count, "open warning"));
-        map.badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
-    }
+    add_warning_badges(&mut map, warnings);
+
+    // In reverse, so that the most severe report is drawn on top.
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
         if present::draw_sensor(&mut map, entry) && attached.contains(&entry.id) {
             map.link_point(format!("Attachments about {}", entry.title()), format!("/attachments?about={}", entry.id));
@@ -126,32 +134,68 @@ fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Tre
     map
 }
 
+/// Shades each country by the number of objects that it has shared, and adds the legend.
+fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
+    let highest = trends.by_country.values().map(|(objects, _)| *objects).max().unwrap_or(0);
+    for (code, (objects, selection)) in &trends.by_country {
+        map.link(code, url(selection));
+        let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
+        map.shade(code, CountryShade::of(*objects, highest), title);
+    }
+
+    for level in 1..=4u8 {
+        let above = highest * u64::from(level - 1) / 4;
+        let up_to = highest * u64::from(level) / 4;
+        if up_to > above {
+            let limit = if level == 4 { text::counted(up_to, "object") } else { text::number(up_to) };
+            map.legend(CountryShade::Level(level), format!("≤ {limit}"));
+        }
+    }
+}
+
+/// Gives each affected country a badge with its number of warnings, in the colour of the most severe.
+fn add_warning_badges(map: &mut EuropeMap, warnings: &[AlertEntry]) {
+    let mut badges = BTreeMap::<&str, (usize, StatusTone)>::new();
+    for entry in warnings.iter().filter(|entry| !entry.exercise) {
+        for code in affected(entry) {
+            let (count, tone) = badges.entry(code).or_insert((0, StatusTone::Idle));
+            *count += 1;
+            *tone = entry.tone().max(*tone);
+        }
+    }
+
+    for (code, (count, tone)) in badges {
+        let title = format!("{}: {}", text::country(code), text::counted(count, "open warning"));
+        map.badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
+    }
+}
+
 impl SituationPage {
-    fn listed(&self) -> &[AlertEntry] {
+    fn listed_warnings(&self) -> &[AlertEntry] {
         self.warnings.get(..LISTED_MAX).unwrap_or(&self.warnings)
     }
 
-    fn real(&self) -> impl Iterator<Item = &AlertEntry> {
+    fn non_exercise_warnings(&self) -> impl Iterator<Item = &AlertEntry> {
         self.warnings.iter().filter(|entry| !entry.exercise)
     }
 
-    fn severe(&self) -> usize {
-        self.real().filter(|entry| entry.tone() == StatusTone::Bad).count()
+    fn count_severe(&self) -> usize {
+        self.non_exercise_warnings().filter(|entry| entry.tone() == StatusTone::Bad).count()
     }
 
-    fn unacknowledged(&self) -> usize {
-        self.real().filter(|entry| entry.awaits_acknowledgement()).count()
+    fn count_unacknowledged(&self) -> usize {
+        self.non_exercise_warnings().filter(|entry| entry.awaits_acknowledgement()).count()
     }
 
-    fn overdue(&self) -> usize {
-        self.real().filter(|entry| entry.awaits_acknowledgement() && entry.overdue).count()
+    fn count_overdue(&self) -> usize {
+        self.non_exercise_warnings().filter(|entry| entry.awaits_acknowledgement() && entry.overdue).count()
     }
 
     fn unacknowledged_tone(&self) -> &'static str {
-        if self.overdue() > 0 { "bad" } else { "" }
+        if self.count_overdue() > 0 { "bad" } else { "" }
     }
 
-    fn periods(&self) -> [(u64, bool); 3] {
+    fn period_options(&self) -> [(u64, bool); 3] {
         PERIODS.map(|days| (days, days == self.days))
     }
 }

@@ -42,38 +42,39 @@ pub(super) struct PeriodTotal {
 
 /// Object counts for the current and the previous period.
 #[derive(Clone, Copy, Default)]
-struct PeriodCountPair(u64, u64);
+struct PeriodCountPair {
+    current: u64,
+    previous: u64,
+}
 
 impl Trends {
     /// Computes the trends of the last `days` days, including today.
     pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
-        let first = (now / DAY_S + 1).saturating_sub(days);
+        let today = now / DAY_S;
+        let first = (today + 1).saturating_sub(days);
         let hubs = HubCountries::of(hub);
-        let counts: Vec<_> =
-            history.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
+
+        // Figures are compared with the period before, so the counts cover both.
+        let both_periods = first.saturating_sub(days)..first + days;
+        let counts: Vec<_> = history.iter().filter(|count| both_periods.contains(&count.day)).collect();
         let all = ActivitySelection::default().reported_during(first * DAY_S..(first + days) * DAY_S);
         let period = TrendPeriod { counts: &counts, first, days, all: &all };
-        let countries = period.sums(|count| [hubs.get(count.hub)]);
-        let named = countries.iter().filter_map(|(code, sums)| Some(((*code)?, sums.0)));
-        let by_country = named.map(|(code, objects)| (code.to_owned(), (objects, all.of_countries([Some(code)]))));
-        let bursts = Bursts::find(history, &hubs, now / DAY_S, 1, &all);
+
+        let bursts = Bursts::find(history, &hubs, today, 1, &all);
+        let late_arrivals = history.iter().filter(|count| count.day < first && count.arrived >= first);
+
         // A spike is shown against the usual level of earlier weeks, so the page's TLP must cover those weeks too.
-        let earlier = history.iter().filter(|count| count.day > 0 && !bursts.found.is_empty());
-        let older = history.iter().filter(|count| count.day < first && count.arrived >= first);
+        let baseline = history.iter().filter(|count| count.day > 0 && !bursts.found.is_empty());
+        let displayed = counts.iter().copied().chain(baseline).chain(late_arrivals.clone());
+        let marking = displayed.map(|count| count.tlp).max().unwrap_or(Tlp::Clear);
+
         Self {
-            older: all.older().figure(older.clone().map(|count| count.objects).sum()),
-            marking: counts
-                .iter()
-                .copied()
-                .chain(earlier)
-                .chain(older)
-                .map(|count| count.tlp)
-                .max()
-                .unwrap_or(Tlp::Clear),
+            older: all.older().figure(late_arrivals.map(|count| count.objects).sum()),
+            marking,
             objects: period.total(|count| count.objects, &all),
             indicators: period.total(|count| count.indicators, &all.with_indicators()),
             by_day: period.by_format(),
-            by_country: by_country.collect(),
+            by_country: period.count_by_country(&hubs),
             hubs: period.ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| all.of_countries(codes)),
             sectors: period.ranking("Sector", |count| count.sectors.iter(), sector_name, |names| all.of_sectors(names)),
             bursts,
@@ -84,13 +85,13 @@ impl Trends {
         self.bursts.found.iter().take(BURSTS_MAX)
     }
 
-    pub(super) fn further_bursts(&self) -> usize {
+    pub(super) fn count_unlisted_bursts(&self) -> usize {
         self.bursts.found.len().saturating_sub(BURSTS_MAX)
     }
 }
 
 impl PeriodTotal {
-    pub(super) fn change(&self, days: impl text::TemplateInteger) -> String {
+    pub(super) fn format_change(&self, days: impl text::TemplateInteger) -> String {
         match self.before {
             0 => format!("None in the {} days before", days.whole()),
             before => format!("{} on the {} days before", text::change(self.now, before), days.whole()),
@@ -129,20 +130,38 @@ impl TrendPeriod<'_> {
         for count in self.counts {
             for key in keys(count) {
                 let sums = all.entry(key).or_default();
-                *(if count.day >= self.first { &mut sums.0 } else { &mut sums.1 }) += count.objects;
+                if count.day >= self.first {
+                    sums.current += count.objects;
+                } else {
+                    sums.previous += count.objects;
+                }
             }
         }
-        let mut rows: Vec<_> = all.into_iter().filter(|(_, sums)| sums.0 > 0).collect();
-        rows.sort_by_key(|(_, sums)| Reverse(sums.0));
+
+        let mut rows: Vec<_> = all.into_iter().filter(|(_, sums)| sums.current > 0).collect();
+        rows.sort_by_key(|(_, sums)| Reverse(sums.current));
         rows
+    }
+
+    /// Counts the objects of each country that is named, with the selection that lists them.
+    fn count_by_country(&self, hubs: &HubCountries) -> BTreeMap<String, (u64, ActivitySelection)> {
+        let mut by_country = BTreeMap::new();
+        for (code, sums) in self.sums(|count| [hubs.get(count.hub)]) {
+            if let Some(code) = code {
+                by_country.insert(code.to_owned(), (sums.current, self.all.of_countries([Some(code)])));
+            }
+        }
+        by_country
     }
 
     fn by_format(&self) -> ColumnChart {
         let mut named: Vec<&str> = self.sums(|count| [count.format]).into_iter().map(|(name, _)| name).collect();
         let rest = named.split_off(if named.len() > SERIES_MAX { SERIES_MAX - 1 } else { named.len() });
+
         let days = self.first..self.first + self.days;
         let labels = days.clone().map(|day| text::formatted(day * DAY_S, "%-d %b"));
         let links = days.map(|day| url(&self.all.reported_during(day * DAY_S..(day + 1) * DAY_S)));
+
         let series = named.into_iter().map(|name| (format_title(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));
         let chart = ColumnChart::new("Objects shared each day, by format", labels).linked(links);
@@ -163,13 +182,14 @@ impl TrendPeriod<'_> {
         let mut rows = self.sums(&keys);
         let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
         let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
-        for (key, PeriodCountPair(now, before)) in rows {
-            bars.push_linked(name(key), now, Some(before), url(&select(vec![key])));
+        for (key, sums) in rows {
+            bars.push_linked(name(key), sums.current, Some(sums.previous), url(&select(vec![key])));
         }
+
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
         let others = self.sums(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
-        if let Some(((), PeriodCountPair(now, before))) = others.first() {
-            bars.push_linked(format!("{} others", rest.len()), *now, Some(*before), url(&select(rest)));
+        if let Some(((), sums)) = others.first() {
+            bars.push_linked(format!("{} others", rest.len()), sums.current, Some(sums.previous), url(&select(rest)));
         }
         bars
     }

@@ -25,22 +25,27 @@ pub(super) struct StoredEvent {
 }
 
 impl StoredEvent {
+    /// Loads an event of this hub, with the recipients of its last release.
+    ///
     /// Fails unless the reader sees all of the event. Reading TLP:RED is logged.
     pub(super) fn load(context: &GatewayContext, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Self, PageError> {
-        let shown = reader.with_red().get(id)?.ok_or_else(PageError::not_found)?;
-        let refusal = || {
-            PageError::bad_request("This object cannot be corrected here.").hint(
-                "The editor takes this hub's own MISP events, if you may see all of them. Release a corrected file.",
-            )
+        let object = reader.with_red().get(id)?.ok_or_else(PageError::not_found)?;
+        let version = object.handle().object.version;
+
+        // The editor starts from the publisher's own copy, which must be the version that the reader was allowed to see.
+        let Some((local_version, Some(view))) = context.publisher.local_version(id)? else {
+            return Err(not_correctable_error());
         };
-        let stored = context.publisher.local_version(id)?.filter(|_| is_correctable(&context.hub, &shown));
-        let stored = stored.filter(|(version, _)| *version == shown.handle().object.version);
-        let view = stored.and_then(|(_, view)| view).ok_or_else(refusal)?;
-        let marking = view.units().first().ok_or_else(refusal)?.marking.clone();
+        if !is_correctable(&context.hub, &object) || local_version != version {
+            return Err(not_correctable_error());
+        }
+        let marking = view.units().first().ok_or_else(not_correctable_error)?.marking.clone();
+
         let document = context.access.formats().rebuild(&view).map_err(ServiceError::internal)?;
         let mut document: Value = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         let event = document.get_mut("Event").map(Value::take).unwrap_or(document);
 
+        // The document does not say to whom it was released, so take that from the last publish.
         let addressing = context.publisher.last_order(id)?.addressing;
         let snapshot = context.hub.membership();
         let hubs = addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone()));
@@ -52,7 +57,7 @@ impl StoredEvent {
             matchable: marking.purposes.contains(MATCHABLE_PURPOSE),
             ..PublishQuery::default()
         };
-        Ok(Self { event, version: shown.handle().object.version.0, tlp: marking.tlp, is_case: is_case(id), query })
+        Ok(Self { event, version: version.0, tlp: marking.tlp, is_case: is_case(id), query })
     }
 
     /// Fills the editor's form. The hubs of a case are shown as choices instead of as a tag.
@@ -75,4 +80,9 @@ impl StoredEvent {
         self.query.to = Some(domains.join(","));
         hubs_tag(&named.map(|other| other.id).chain([hub.id()]).collect())
     }
+}
+
+fn not_correctable_error() -> PageError {
+    PageError::bad_request("This object cannot be corrected here.")
+        .hint("The editor takes this hub's own MISP events, if you may see all of them. Release a corrected file.")
 }

@@ -5,7 +5,7 @@ use axum::extract::State;
 use cresset_alerts::cases::{PublishDraft, is_case};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_ui::text::formatted;
-use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, object_id, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with};
 use serde_json::{Map, Value, json};
 
 use super::correction::StoredEvent;
@@ -38,49 +38,46 @@ pub(super) async fn new(viewer: Viewer) -> PageResult {
     draw(&viewer, FormFields::default().with("date", today), Vec::new(), None)
 }
 
+/// Handles the editor's form: makes a release plan if asked to and all is valid, and otherwise shows the editor
+/// again.
+///
 /// A correction also starts here, because opening TLP:RED requires a POST.
 pub(super) async fn submit(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut form = form.fields;
-    let context = viewer.context().clone();
-    let now = context.hub.now().0;
-    let mut stored = match form.optional("correct") {
-        Some(id) => {
-            let id = object_id(&id)?;
-            Some(viewer.read(move |reader| StoredEvent::load(&context, reader, &id)).await?)
+    let now = viewer.context().hub.now().0;
+
+    let mut stored = load_event_to_correct(&viewer, &form).await?;
+    let mut rows = Vec::new();
+    if let Some(stored) = &stored {
+        // The form has no version yet when a correction starts.
+        if form.optional("version").is_none() {
+            form = stored.fill_in(form);
         }
-        None => None,
-    };
-    if let Some(stored) = stored.as_ref().filter(|_| form.optional("version").is_none()) {
-        form = stored.fill_in(form);
+        rows = AttributeRow::all(&stored.event, &form);
     }
-    let rows = stored.as_ref().map(|stored| AttributeRow::all(&stored.event, &form)).unwrap_or_default();
+
     let pasted = match PastedText::read(&viewer, &form).await {
         Ok(pasted) => pasted,
-        Err(error) => form.refuse("text", error).map(|()| None)?,
+        Err(error) => {
+            form.refuse("text", error)?;
+            None
+        }
     };
-    // Nothing of a text is planned before its values were shown.
+    // A pasted text is planned only after the person has been shown the values that were found in it.
     let is_unseen = pasted.as_ref().is_some_and(|pasted| !form.has("digest", &pasted.digest));
     if !form.has("action", "plan") || is_unseen {
         return draw(&viewer, form, rows, pasted);
     }
 
     let mut header = EventHeader::read(&mut form);
-    if let Some(case) = stored.as_mut().filter(|stored| stored.is_case) {
+    if let Some(case) = &mut stored
+        && case.is_case
+    {
         header.tags.push(case.set_participants(&viewer.context().hub, &mut form));
     }
-    if stored.as_ref().is_some_and(|stored| !form.has("version", stored.version)) {
-        form.reject(
-            "",
-            "The event has changed since you opened it. Copy what you typed, and start again from its page.",
-        );
-    }
-    if rows.iter().any(|row| row.value.is_empty() && !row.is_removed) {
-        form.reject("", "A value is empty. Fill it in, or tick Remove.");
-    }
-    if pasted.as_ref().is_some_and(|pasted| !pasted.values.iter().any(|found| found.is_picked)) {
-        form.reject("text", "Pick at least one of its values, or remove the text.");
-    }
+    validate_edits(&mut form, stored.as_ref(), &rows, pasted.as_ref());
+
     if form.is_valid() {
         let draft = match stored {
             Some(stored) => correction(stored, &header, &rows, pasted.as_ref(), now),
@@ -95,6 +92,35 @@ pub(super) async fn submit(State(operations): Operations, viewer: Viewer, form: 
     draw(&viewer, form, rows, pasted)
 }
 
+/// Loads the event that the field `correct` names; `None` if a new event is being written.
+async fn load_event_to_correct(viewer: &Viewer, form: &FormFields) -> Result<Option<StoredEvent>, PageError> {
+    let Some(id) = form.optional("correct") else { return Ok(None) };
+    let id = object_id(&id)?;
+    let context = viewer.context().clone();
+    viewer.read(move |reader| StoredEvent::load(&context, reader, &id)).await.map(Some)
+}
+
+/// Adds an error to the form for an outdated version, an empty value, or a pasted text of which nothing is picked.
+fn validate_edits(
+    form: &mut FormFields,
+    stored: Option<&StoredEvent>,
+    rows: &[AttributeRow],
+    pasted: Option<&PastedText>,
+) {
+    if stored.is_some_and(|stored| !form.has("version", stored.version)) {
+        form.reject(
+            "",
+            "The event has changed since you opened it. Copy what you typed, and start again from its page.",
+        );
+    }
+    if rows.iter().any(|row| row.value.is_empty() && !row.is_removed) {
+        form.reject("", "A value is empty. Fill it in, or tick Remove.");
+    }
+    if pasted.is_some_and(|pasted| !pasted.values.iter().any(|value| value.is_picked)) {
+        form.reject("text", "Pick at least one of its values, or remove the text.");
+    }
+}
+
 /// The labels of the text cover the whole event, whose description may quote it.
 fn first_version(mut header: EventHeader, to: &[String], pasted: Option<&PastedText>, now: u64) -> PublishDraft {
     let mut event = Map::new();
@@ -105,7 +131,8 @@ fn first_version(mut header: EventHeader, to: &[String], pasted: Option<&PastedT
     draft(event, PublishQuery { to: Some(to.join(",")), ..PublishQuery::default() })
 }
 
-/// The labels of the text cover only its values, so that what was shared before stays shared.
+/// Drafts the next version of a stored MISP event from the editor's fields, and appends the values of a pasted
+/// text.
 fn correction(
     stored: StoredEvent,
     header: &EventHeader,
@@ -114,10 +141,13 @@ fn correction(
     now: u64,
 ) -> PublishDraft {
     let mut event = if let Value::Object(fields) = stored.event { fields } else { Map::new() };
-    // The hub numbers a version that has no timestamp.
+    // Without a timestamp, the hub assigns the next version number itself.
     event.retain(|key, _| !["timestamp", "publish_timestamp", "attribute_count"].contains(&key.as_str()));
+
     header.apply(&mut event, now);
     AttributeRow::apply_all(rows, &mut event, now);
+
+    // The labels of the text go on its values, not on the event, so that what was shared before stays shared.
     if let Some(pasted) = pasted {
         let labelled = pasted.attributes().map(|mut attribute| {
             if let Some(fields) = attribute.as_object_mut() {
@@ -129,6 +159,7 @@ fn correction(
         });
         append(&mut event, "Attribute", labelled);
     }
+
     draft(event, stored.query)
 }
 

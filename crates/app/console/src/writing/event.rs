@@ -37,7 +37,7 @@ pub(super) struct AttributeRow {
 }
 
 impl EventHeader {
-    /// Reads the form, and adds any field errors to it.
+    /// Reads an event's title, date, label, description and tags from the form, and adds any field errors to it.
     pub(super) fn read(form: &mut FormFields) -> Self {
         let title = form.required("title");
         let description = prose(form, "description");
@@ -47,23 +47,23 @@ impl EventHeader {
                 form.reject(name, format!("Shorten it to {max} characters."));
             }
         }
-        let date = form.parse("date", |text| {
-            let is_day = text.split('-').map(str::len).eq([4, 2, 2]) && typed_time(text, 0).is_some();
-            is_day.then(|| text.to_owned()).ok_or("Write a day, such as 2027-01-15.")
-        });
+
+        let date = form.parse("date", parse_date);
         let tlp = tlp_of(&format!("tlp:{}", form.text("label")));
         if tlp.is_none() {
             form.reject("label", "Choose a label.");
         }
-        let actors = form.text("actors").split(',').map(|name| name.trim().replace('"', ""));
-        let actors = actors.filter(|name| !name.is_empty()).map(|name| format!("misp-galaxy:threat-actor=\"{name}\""));
-        let sectors = form.all("sectors").into_iter().map(|name| format!("misp-galaxy:sector=\"{name}\""));
-        let typed = form.text("tags").lines().map(|tag| tag.trim().to_owned()).filter(|tag| !tag.is_empty());
-        let tags = Vec::from_iter(typed.chain(actors).chain(sectors));
+
+        let tags = read_tags(form);
         if tags.len() > TAGS_MAX {
             form.reject("tags", format!("Give at most {TAGS_MAX} tags."));
         }
-        let progress = PROGRESS.iter().find(|(level, _)| form.has("progress", level)).map_or("0", |(level, _)| level);
+
+        let progress = match PROGRESS.iter().find(|(level, _)| form.has("progress", level)) {
+            Some((level, _)) => *level,
+            None => "0",
+        };
+        // A form without a label is invalid, so the strictest one is only a placeholder.
         Self { title, date, tlp: tlp.unwrap_or(Tlp::Red), progress: progress.to_owned(), description, tags }
     }
 
@@ -74,19 +74,28 @@ impl EventHeader {
         form.with("title", text_at(event, "info"))
             .with("date", text_at(event, "date"))
             .with("label", tag_of(tlp).trim_start_matches("tlp:"))
-            .with("progress", event.get("analysis").map(|it| it.to_string().replace('"', "")).unwrap_or_default())
+            .with("progress", event.get("analysis").map(|level| level.to_string().replace('"', "")).unwrap_or_default())
             .with("description", description.map_or("", |report| text_at(report, "content")))
             .with("tags", tags.join("\n"))
     }
 
-    /// Writes the fields to an event. Of several TLP tags only the strictest is kept.
+    /// Writes the fields to an event.
     pub(super) fn apply(&self, event: &mut Map<String, Value>, now: u64) {
         event.insert("info".into(), self.title.clone().into());
         event.insert("analysis".into(), self.progress.clone().into());
-        event.extend(self.date.clone().map(|date| ("date".to_owned(), date.into())));
+        if let Some(date) = &self.date {
+            event.insert("date".into(), date.clone().into());
+        }
+        self.write_tags(event);
+        self.write_description(event, now);
+    }
 
+    /// Replaces the event's tags. Of several TLP tags only the strictest is kept.
+    fn write_tags(&self, event: &mut Map<String, Value>) {
         let tlp = self.tags.iter().filter_map(|name| tlp_of(name)).fold(self.tlp, Tlp::max);
         let others = self.tags.iter().filter(|name| tlp_of(name).is_none()).cloned();
+
+        // A tag that the event already has keeps its other fields.
         let earlier = take_list(event, "Tag");
         let mut tags: Vec<Value> = Vec::new();
         for name in std::iter::once(tag_of(tlp)).chain(others) {
@@ -96,14 +105,18 @@ impl EventHeader {
             }
         }
         event.insert("Tag".into(), tags.into());
+    }
 
+    /// Adds, changes or removes the report that holds the event's description.
+    fn write_description(&self, event: &mut Map<String, Value>, now: u64) {
         let mut reports = take_list(event, "EventReport");
         match reports.iter().position(is_description) {
             Some(at) if self.description.is_empty() => drop(reports.remove(at)),
             Some(at) => {
-                let is_changed =
-                    |report: &&mut Value| text_at(report, "content").replace("\r\n", "\n").trim() != self.description;
-                if let Some(report) = reports.get_mut(at).filter(is_changed).and_then(Value::as_object_mut) {
+                if let Some(report) = reports.get_mut(at)
+                    && text_at(report, "content").replace("\r\n", "\n").trim() != self.description
+                    && let Some(report) = report.as_object_mut()
+                {
                     report.insert("content".into(), self.description.clone().into());
                     touch(report, now);
                 }
@@ -111,31 +124,59 @@ impl EventHeader {
             None if self.description.is_empty() => {}
             None => reports.push(json!({ "name": DESCRIPTION_REPORT, "content": self.description })),
         }
-        event.extend((!reports.is_empty()).then(|| ("EventReport".to_owned(), reports.into())));
+
+        if !reports.is_empty() {
+            event.insert("EventReport".to_owned(), reports.into());
+        }
     }
+}
+
+fn parse_date(text: &str) -> Result<String, &'static str> {
+    let is_day = text.split('-').map(str::len).eq([4, 2, 2]) && typed_time(text, 0).is_some();
+    if is_day { Ok(text.to_owned()) } else { Err("Write a day, such as 2027-01-15.") }
+}
+
+/// Returns the typed tags, followed by the galaxy tags for the form's actors and sectors.
+fn read_tags(form: &FormFields) -> Vec<String> {
+    let typed = form.text("tags").lines().map(str::trim).filter(|tag| !tag.is_empty());
+    let mut tags: Vec<String> = typed.map(str::to_owned).collect();
+
+    for actor in form.text("actors").split(',') {
+        let name = actor.trim().replace('"', "");
+        if !name.is_empty() {
+            tags.push(format!("misp-galaxy:threat-actor=\"{name}\""));
+        }
+    }
+    for name in form.all("sectors") {
+        tags.push(format!("misp-galaxy:sector=\"{name}\""));
+    }
+    tags
 }
 
 impl AttributeRow {
     /// The first attributes of an event and of its objects, with the form's changes.
     pub(super) fn all(event: &Value, form: &FormFields) -> Vec<Self> {
         let nested = members(event, "Object").flat_map(|object| members(object, "Attribute"));
-        let attributes = members(event, "Attribute").chain(nested).filter(|it| !text_at(it, "uuid").is_empty());
-        let row = |attribute: &Value| {
-            let uuid = text_at(attribute, "uuid").to_owned();
-            let is_sent = form.has("row", &uuid);
-            let text = |key: &str| {
-                if is_sent { form.text(&format!("{key}-{uuid}")).to_owned() } else { one_line(text_at(attribute, key)) }
-            };
-            Self {
-                kind: text_at(attribute, "type").to_owned(),
-                value: text("value"),
-                comment: text("comment"),
-                is_detected: if is_sent { form.has("detect", &uuid) } else { is_for_detection(attribute) },
-                is_removed: form.has("remove", &uuid),
-                uuid: uuid.clone(),
-            }
+        let attributes =
+            members(event, "Attribute").chain(nested).filter(|attribute| !text_at(attribute, "uuid").is_empty());
+        attributes.take(ROWS_MAX).map(|attribute| Self::new(attribute, form)).collect()
+    }
+
+    /// Takes the values from the form if it has this row, and otherwise from the stored attribute.
+    fn new(attribute: &Value, form: &FormFields) -> Self {
+        let uuid = text_at(attribute, "uuid").to_owned();
+        let is_sent = form.has("row", &uuid);
+        let text = |key: &str| {
+            if is_sent { form.text(&format!("{key}-{uuid}")).to_owned() } else { one_line(text_at(attribute, key)) }
         };
-        attributes.take(ROWS_MAX).map(row).collect()
+        Self {
+            kind: text_at(attribute, "type").to_owned(),
+            value: text("value"),
+            comment: text("comment"),
+            is_detected: if is_sent { form.has("detect", &uuid) } else { is_for_detection(attribute) },
+            is_removed: form.has("remove", &uuid),
+            uuid: uuid.clone(),
+        }
     }
 
     /// Writes rows to the attributes of an event or object, and of its objects. Returns whether any has changed.
@@ -150,6 +191,7 @@ impl AttributeRow {
                 is_changed |= row_of(attribute).is_some_and(|row| row.apply(attribute, now));
             }
         }
+
         let objects = parent.get_mut("Object").and_then(Value::as_array_mut).into_iter().flatten();
         for object in objects.filter_map(Value::as_object_mut) {
             if Self::apply_all(rows, object, now) {
@@ -160,12 +202,20 @@ impl AttributeRow {
     }
 
     fn apply(&self, attribute: &mut Value, now: u64) -> bool {
-        let texts = [("value", &self.value), ("comment", &self.comment)].into_iter();
-        let texts = texts.filter(|(key, text)| **text != one_line(text_at(attribute, key)));
-        let mut changes = Vec::from_iter(texts.map(|(key, text)| (key.to_owned(), Value::from(text.as_str()))));
-        let is_toggled = self.is_detected != is_for_detection(attribute);
-        changes.extend(is_toggled.then(|| ("to_ids".to_owned(), self.is_detected.into())));
-        let Some(fields) = attribute.as_object_mut().filter(|_| !changes.is_empty()) else { return false };
+        let mut changes = Vec::new();
+        for (key, text) in [("value", &self.value), ("comment", &self.comment)] {
+            if *text != one_line(text_at(attribute, key)) {
+                changes.push((key.to_owned(), Value::from(text.as_str())));
+            }
+        }
+        if self.is_detected != is_for_detection(attribute) {
+            changes.push(("to_ids".to_owned(), self.is_detected.into()));
+        }
+        if changes.is_empty() {
+            return false;
+        }
+
+        let Some(fields) = attribute.as_object_mut() else { return false };
         // These repeat the parts of the former value.
         fields.retain(|key, _| key != "value1" && key != "value2");
         fields.extend(changes);

@@ -94,20 +94,29 @@ fn case_page(viewer: &Viewer, form: FormFields) -> PageResult {
     render_with(form.status(), &NewCasePage { page, form, hubs: forms::hubs(&viewer.context().hub) })
 }
 
+/// Renders the form for a note on the object or case `about`, or for adding `object` to a case.
 async fn note_page(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields) -> PageResult {
-    let [about, object] = ["about", "object"].map(|name| form.text(name).to_owned());
+    let about = form.text("about").to_owned();
+    let object = form.text("object").to_owned();
     let is_addition = about.is_empty() || ObjectUuid::parse_hyphenated(&about).is_ok_and(|id| is_case(&id));
+
     let read = viewer.read(move |reader| {
         let subject = reference(reader, &about)?;
         let added = reference(reader, &object)?;
-        if subject.is_none() && (!about.is_empty() || added.is_none()) {
+        if subject.is_some() {
+            return Ok((subject, added, Vec::new()));
+        }
+        if !about.is_empty() || added.is_none() {
             return Err(PageError::not_found());
         }
+
+        // Only the object is known, so the person chooses one of the open cases.
         let filter = CaseFilter { open: true, ..CaseFilter::default() };
-        let cases = if subject.is_none() { alerts.cases(&reader.with_red(), &filter)?.cases } else { Vec::new() };
+        let cases = alerts.cases(&reader.with_red(), &filter)?.cases;
         Ok((subject, added, cases))
     });
     let (subject, added, cases) = read.await?;
+
     let cases = cases.into_iter().map(|case| {
         let title = mark_exercise(if case.title.is_empty() { &case.id } else { &case.title }, case.exercise);
         (case.id, format!("{title} ({})", case.tlp))

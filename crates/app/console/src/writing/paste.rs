@@ -41,38 +41,39 @@ struct ImportedText {
 }
 
 impl PastedText {
-    /// Reads the field `text`, with the form's choices if they were made for this text.
+    /// Finds the indicators in the form's field `text`, and which of them are picked; `None` if the field is empty.
     pub(super) async fn read(viewer: &Viewer, form: &FormFields) -> Result<Option<Self>, ServiceError> {
         let Some(text) = form.optional("text") else { return Ok(None) };
         if text.len() > TEXT_BYTES_MAX {
             return Err(too_much(&format!("{} MiB", TEXT_BYTES_MAX >> 20)));
         }
         let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
-        let listed = ImportedText::of(viewer, text.clone()).await;
-        let (extended, doubtful) = with_sentence_values(&text, listed.as_ref().ok());
-        let imported = match extended {
+
+        // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
+        let first_import = ImportedText::of(viewer, text.clone()).await;
+        let (extended, doubtful) = with_sentence_values(&text, first_import.as_ref().ok());
+        let ImportedText { event, notes, layout } = match extended {
             Some(extended) => ImportedText::of(viewer, extended).await?,
-            None if indicators(&text).next().is_none() => listed.map_err(|_| {
-                ServiceError::usage("the hub finds no indicator in this text").hint("use it as the description instead")
-            })?,
-            None => listed?,
+            None if indicators(&text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
+            None => first_import?,
         };
-        let ImportedText { event, notes, layout } = imported;
-        let event = &event;
-        if members(event, "Attribute").count() > ROWS_MAX {
+        if members(&event, "Attribute").count() > ROWS_MAX {
             return Err(too_much(&format!("{ROWS_MAX} values")));
         }
-        let is_chosen = form.has("digest", &digest);
-        let values = members(event, "Attribute").enumerate().map(|(number, attribute)| {
-            let to_ids = is_set(attribute, "to_ids") && !doubtful.contains(text_at(attribute, "value"));
-            let is_proposed = to_ids || text_at(attribute, "type") == "vulnerability";
-            FoundValue {
+
+        // The form's ticks count only if they were made for this very text. Otherwise the hub proposes values.
+        let has_choices = form.has("digest", &digest);
+        let mut values = Vec::new();
+        for (number, attribute) in members(&event, "Attribute").enumerate() {
+            let is_for_detection = is_set(attribute, "to_ids") && !doubtful.contains(text_at(attribute, "value"));
+            let is_proposed = is_for_detection || text_at(attribute, "type") == "vulnerability";
+            values.push(FoundValue {
                 attribute: attribute.clone(),
-                is_picked: if is_chosen { form.has("pick", number) } else { is_proposed },
-                is_detected: if is_chosen { form.has("pick_detect", number) } else { to_ids },
-            }
-        });
-        Ok(Some(Self { values: values.collect(), tags: tag_names(event), digest, layout, notes }))
+                is_picked: if has_choices { form.has("pick", number) } else { is_proposed },
+                is_detected: if has_choices { form.has("pick_detect", number) } else { is_for_detection },
+            });
+        }
+        Ok(Some(Self { values, tags: tag_names(&event), digest, layout, notes }))
     }
 
     /// The attributes for the event. A victim that is not picked stays in it for this hub alone: policy can withhold its name from
@@ -83,8 +84,12 @@ impl PastedText {
             if let Some(fields) = attribute.as_object_mut() {
                 let is_detected = found.is_detected && !found.is_victim();
                 fields.insert("to_ids".into(), is_detected.into());
-                fields.extend((is_detected && found.kind() == "link").then(|| ("type".to_owned(), "url".into())));
-                fields.extend((!found.is_picked).then(|| ("distribution".to_owned(), "0".into())));
+                if is_detected && found.kind() == "link" {
+                    fields.insert("type".into(), "url".into());
+                }
+                if !found.is_picked {
+                    fields.insert("distribution".into(), "0".into());
+                }
             }
             attribute
         })
@@ -134,12 +139,14 @@ impl ImportedText {
 /// are neither defanged nor a hash: a sentence names harmless hosts too.
 fn with_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<String>, BTreeSet<String>) {
     let mut doubtful = BTreeSet::new();
-    if listed.and_then(|it| it.layout.as_ref()).is_some_and(|layout| !layout.columns.is_empty()) {
+    if listed.and_then(|imported| imported.layout.as_ref()).is_some_and(|layout| !layout.columns.is_empty()) {
         return (None, doubtful);
     }
-    let attributes = listed.into_iter().flat_map(|it| members(&it.event, "Attribute"));
+
+    let attributes = listed.into_iter().flat_map(|imported| members(&imported.event, "Attribute"));
     let mut known = BTreeSet::from_iter(attributes.map(|attribute| text_at(attribute, "value").to_lowercase()));
     let before = known.len();
+
     let mut extended = String::new();
     for line in text.lines() {
         extended.extend([line, "\n"]);
@@ -156,4 +163,8 @@ fn with_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<St
 
 fn too_much(limit: &str) -> ServiceError {
     ServiceError::usage(format!("the text has more than {limit}")).hint("paste a part, or release it as a file")
+}
+
+fn no_indicator_error() -> ServiceError {
+    ServiceError::usage("the hub finds no indicator in this text").hint("use it as the description instead")
 }

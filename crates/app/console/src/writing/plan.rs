@@ -17,8 +17,9 @@ pub(super) fn dry_run(
 ) -> Result<Response, ServiceError> {
     let names =
         |list: Option<String>| list.iter().flat_map(|list| list.split_terminator(',')).map(str::to_owned).collect();
-    let terms = ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
+    let options =
+        ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
     let source = DocumentSource::Written { document, query: Box::new(query), layout };
-    let id = operations.releases.prepare(reader, source, terms)?;
+    let id = operations.releases.prepare(reader, source, options)?;
     Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response())
 }

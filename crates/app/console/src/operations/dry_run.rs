@@ -1,0 +1,129 @@
+//! Turns a document into a release plan, by publishing it as a dry run.
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::publish::{queued, submit};
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::object::view::VerifiedView;
+use data_encoding::BASE64;
+
+use super::documents::{PendingDocumentReader, block_on, user_name};
+use super::pending::{PendingObject, PendingPlan, PlanInput, PlanOrigin};
+use super::release::ReleaseOptions;
+
+/// Maximum number of objects in a plan, which a person has to review.
+const OBJECTS_MAX: usize = 1_000;
+
+/// Publishes the document as a dry run for the user `maker`, and returns the resulting plan. Releases nothing.
+pub(super) fn plan_release(
+    documents: &PendingDocumentReader,
+    maker: u32,
+    input: PlanInput,
+    options: ReleaseOptions,
+) -> Result<PendingPlan, ServiceError> {
+    if options.widens_distribution && !input.may_widen {
+        return Err(ServiceError::usage("only the author of this event can change its distribution"));
+    }
+    if options.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
+        return Err(ServiceError::usage("a contribution is released with its author's label"));
+    }
+
+    let query = build_dry_run_query(&input.query, &options);
+    let views = parse_objects(documents, maker, &input.document, &query)?;
+
+    let publisher = &documents.publisher;
+    let response = block_on(publisher.publish(Some(maker), input.document.clone(), query))?;
+    let file = response.plan.and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
+    let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
+    let plan = publisher.read_plan(&file)?;
+
+    let maker_name = user_name(&documents.accounts, maker);
+    let has_effect = response.objects.iter().any(PublishedObject::has_effect);
+    let affected = response.objects.iter().map(|object| object.affected.clone()).collect();
+
+    // The notes on the file as a whole are shown once, with the first object.
+    let mut file_notes = input.notes.clone();
+    let mut objects = Vec::new();
+    for (view, object) in views.into_iter().zip(response.objects) {
+        let mut warnings = std::mem::take(&mut file_notes);
+        warnings.extend(collect_warnings(&object, maker, &maker_name));
+        let not_released = object.not_released.map(|refusal| refusal.reason);
+        objects.push(PendingObject { view, not_released, warnings });
+    }
+
+    Ok(PendingPlan {
+        id: derive_plan_id(&plan),
+        plan,
+        file,
+        maker,
+        input,
+        terms: options,
+        objects,
+        affected,
+        has_effect,
+    })
+}
+
+/// Parses a document as a publish would, and refuses more objects than a person can review.
+fn parse_objects(
+    documents: &PendingDocumentReader,
+    maker: u32,
+    document: &[u8],
+    query: &PublishQuery,
+) -> Result<Vec<VerifiedView>, ServiceError> {
+    let publisher = &documents.publisher;
+    let options = submit::options(query.label.as_deref(), query.distribution.as_deref())?;
+    let parameters = publisher.order(query)?;
+    let (native, _) = block_on(publisher.take_in(document.to_vec(), options, Some(maker), parameters))?;
+
+    let views = publisher.draft_views(query.media_type.as_deref(), &native)?;
+    if views.len() > OBJECTS_MAX {
+        return Err(ServiceError::usage(format!("the file has more than {OBJECTS_MAX} objects"))
+            .hint("release it with `cresset publish`"));
+    }
+    Ok(views)
+}
+
+/// Applies the operator's options to a document's own publish options.
+fn build_dry_run_query(base: &PublishQuery, options: &ReleaseOptions) -> PublishQuery {
+    let join = |names: &[String]| if names.is_empty() { None } else { Some(names.join(",")) };
+    PublishQuery {
+        to: join(&options.to),
+        group: join(&options.groups),
+        label: options.label.clone(),
+        distribution: options.widens_distribution.then(|| "connected".to_owned()),
+        lane: if options.is_urgent { Lane::Urgent } else { Lane::Normal },
+        dry_run: true,
+        plan_out: true,
+        ..base.clone()
+    }
+}
+
+/// Takes the first six bytes of the plan's digest, which leaves the top byte free for the kind of queue.
+fn derive_plan_id(plan: &PlanFile) -> u64 {
+    let [a, b, c, d, e, f, ..] = plan.digest().0;
+    u64::from_be_bytes([0, 0, a, b, c, d, e, f])
+}
+
+/// Lists what an operator should know before releasing an object. `name` is shown in place of the user number `maker`.
+fn collect_warnings(object: &PublishedObject, maker: u32, name: &str) -> Vec<String> {
+    let mut warnings = object.warnings.clone();
+    warnings.extend(queued::describe(&object.queued).iter().map(|text| format!("it would be {text}")));
+    warnings.extend(object.overridden.as_ref().map(|text| text.replace(&format!("user {maker}"), name)));
+
+    warnings.extend(object.quality.lacks.iter().map(|lack| format!("it lacks {}: {}", lack.what, lack.advice)));
+    warnings.extend(object.quality.listed.iter().map(|listed| {
+        format!("unit {} is on the warning list \"{}\": a likely false positive", listed.position, listed.list)
+    }));
+    warnings.extend(object.quality.guarded.iter().map(|guarded| {
+        format!("{} is {}: it is shared as context, but left out of block lists", guarded.value, guarded.reason)
+    }));
+
+    if !object.superseded_at.is_empty() {
+        let hubs = object.superseded_at.join(", ");
+        warnings.push(format!("{hubs} will stop serving the earlier versions, even without this one"));
+    }
+    warnings.extend(object.earlier.iter().map(|earlier| earlier.summary(object)));
+    warnings
+}
