@@ -142,22 +142,26 @@ struct RawConfigFile {
 }
 
 impl From<RawConfigFile> for Config {
+    /// Groups the sections that the core hub reads into `hub`. All others stay as they are in the file.
     fn from(file: RawConfigFile) -> Self {
+        let hub = HubConfig {
+            data_dir: file.data_dir,
+            keys: file.keys,
+            former_keys: file.former_keys,
+            network: file.network,
+            log: file.log,
+            storage: file.storage,
+            certificate: file.certificate,
+            publish: file.publish,
+            review: file.review,
+            withdrawal: file.withdrawal,
+            policy: file.policy,
+            // Filled in when the relative paths are resolved.
+            configured_paths: Vec::new(),
+        };
+
         Self {
-            hub: HubConfig {
-                data_dir: file.data_dir,
-                keys: file.keys,
-                former_keys: file.former_keys,
-                network: file.network,
-                log: file.log,
-                storage: file.storage,
-                certificate: file.certificate,
-                publish: file.publish,
-                review: file.review,
-                withdrawal: file.withdrawal,
-                policy: file.policy,
-                configured_paths: Vec::new(),
-            },
+            hub,
             api: file.api,
             metrics: file.metrics,
             timestamps: file.timestamps,
@@ -219,46 +223,70 @@ impl Config {
         Ok(())
     }
 
+    /// Reads and validates the configuration file, and resolves the relative paths in it.
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
         let text =
             std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         let mut config = Self::parse(&text)
             .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+
         // If the working directory is unavailable, `path` must be absolute, because it was just read.
         let working_directory = std::env::current_dir().unwrap_or_default();
         config.resolve_paths(working_directory.join(path).parent().unwrap_or(path), &working_directory);
         if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
             config.prompt_for_credentials();
         }
-        cresset_notify::validate(&config.notify)?;
-        let servers = config.misp.iter().map(|server| (&server.name, &server.id));
-        let links: Vec<_> = servers.chain(config.feed.iter().map(|feed| (&feed.name, &feed.id))).collect();
+
+        config.validate(path)?;
+        Ok(config)
+    }
+
+    /// Checks what parsing alone cannot. `path` names the file in errors.
+    fn validate(&self, path: &Path) -> Result<(), ConfigError> {
+        cresset_notify::validate(&self.notify)?;
+        self.check_unique_names(path)?;
+        exploited::check_sources(&self.exploited).map_err(ConfigError::Exploited)?;
+        reference::check_sources(&self.reference).map_err(ConfigError::Reference)?;
+        ListSourceConfig::check_all(&self.list).map_err(ConfigError::List)?;
+        cresset_siem::check_distinct(&self.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
+        cresset_transfer::check_imports(&self.transfer_in, self.transfer_out.iter().map(|out| &out.directory))?;
+
+        if let Some(former) = &self.hub.former_keys
+            && former.overlaps(&self.hub.keys)
+        {
+            return Err(ConfigError::SameKeys { path: path.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Refuses two connectors of one kind with the same name. MISP servers and feeds count as one kind.
+    fn check_unique_names(&self, path: &Path) -> Result<(), ConfigError> {
+        let servers = self.misp.iter().map(|server| (&server.name, &server.id));
+        let feeds = self.feed.iter().map(|feed| (&feed.name, &feed.id));
         let mut names = BTreeSet::new();
         let mut ids = BTreeSet::new();
-        let is_taken = |(name, id): &(&String, &Option<String>)| {
+        for (name, id) in servers.chain(feeds) {
             // Connectors with the same id would share their sync state, and confuse each other's events.
-            !names.insert(name.to_string()) | !ids.insert(id.as_ref().unwrap_or(name).clone())
-        };
-        if let Some((name, _)) = links.into_iter().find(is_taken) {
-            return Err(ConfigError::SameName { path: path.to_owned(), name: name.clone() });
+            let id = id.as_ref().unwrap_or(name);
+            if !names.insert(name) || !ids.insert(id) {
+                return Err(ConfigError::SameName { path: path.to_owned(), name: name.clone() });
+            }
         }
-        let mut names = BTreeSet::new();
-        if let Some(source) = config.csaf.iter().find(|source| !names.insert(source.name.clone())) {
-            return Err(ConfigError::SameName { path: path.to_owned(), name: source.name.clone() });
+
+        let mut csaf_names = BTreeSet::new();
+        for source in &self.csaf {
+            if !csaf_names.insert(&source.name) {
+                return Err(ConfigError::SameName { path: path.to_owned(), name: source.name.clone() });
+            }
         }
-        let mut names = BTreeSet::new();
-        if let Some(source) = config.taxii.iter().find(|source| !names.insert(source.name.clone())) {
-            return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
+
+        let mut taxii_names = BTreeSet::new();
+        for source in &self.taxii {
+            if !taxii_names.insert(&source.name) {
+                return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
+            }
         }
-        exploited::check_sources(&config.exploited).map_err(ConfigError::Exploited)?;
-        reference::check_sources(&config.reference).map_err(ConfigError::Reference)?;
-        ListSourceConfig::check_all(&config.list).map_err(ConfigError::List)?;
-        cresset_siem::check_distinct(&config.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
-        cresset_transfer::check_imports(&config.transfer_in, config.transfer_out.iter().map(|out| &out.directory))?;
-        match &config.hub.former_keys {
-            Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
-            _ => Ok(config),
-        }
+        Ok(())
     }
 
     /// A systemd credential exists only inside the service. A person who runs `enrol` or `doctor` types the PIN instead.

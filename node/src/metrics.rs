@@ -22,10 +22,24 @@ use self::values::{Labels, signed};
 /// All series are always exported, so that alert rules can rely on them.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 
-/// The page in the OpenMetrics text format.
+/// Renders all metrics of a running hub in the OpenMetrics text format.
 pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
     register_plain_gauges(&mut registry, figures);
+    register_throughput(&mut registry, figures);
+    register_peers(&mut registry, figures);
+    register_failures(&mut registry, figures);
+    register_deadlines(&mut registry, &figures.deadlines);
+    register_targets(&mut registry, &figures.targets);
+    register_attachments(&mut registry, &figures.attachments);
+    transfers::register(&mut registry, &figures.transfers);
+
+    let mut text = String::new();
+    encode(&mut text, &registry)?;
+    Ok(text)
+}
+
+fn register_throughput(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     for (name, help, value) in [
         ("objects_received", "Objects received from other hubs since the start", figures.received),
         ("store_written_rows", "Rows put into the database or deleted since the start", figures.store.rows_written),
@@ -38,7 +52,9 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
 
     let sign = ConstGauge::new(f64::from(u32::try_from(figures.sign_us).unwrap_or(u32::MAX)) / 1_000_000.0);
     registry.register("checkpoint_sign_seconds", "Time that the token took for the last checkpoint", sign);
+}
 
+fn register_peers(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let [up, mirrored, barred, stale, frozen] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (domain, connected, leaves) in &figures.peers {
         let peer = vec![("peer", domain.clone())];
@@ -50,14 +66,17 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
 
-    for (domain, standing) in &figures.standings {
+    for (domain, status) in &figures.standings {
         let peer = vec![("peer", domain.clone())];
-        stale.get_or_create(&peer).set(i64::from(*standing == MirroredLogStatus::Stale));
-        frozen.get_or_create(&peer).set(i64::from(matches!(standing, MirroredLogStatus::Frozen(_))));
+        stale.get_or_create(&peer).set(i64::from(*status == MirroredLogStatus::Stale));
+        frozen.get_or_create(&peer).set(i64::from(matches!(status, MirroredLogStatus::Frozen(_))));
     }
     registry.register("peer_log_stale", "Whether the hub's log has not grown for half an hour", stale);
     registry.register("peer_log_frozen", "Whether the hub's log signed two histories", frozen);
+}
 
+/// Registers refused objects, refused messages and disk problems, each with one series for each reason.
+fn register_failures(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let not_taken = Family::<Labels, Counter>::default();
     for (reason, count) in &figures.not_taken {
         not_taken.get_or_create(&vec![("reason", (*reason).to_owned())]).inc_by(*count);
@@ -78,26 +97,24 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
 
     let trouble = Family::<Labels, Gauge>::default();
     for reason in DISK_TROUBLES {
-        let is_so = figures.disk_trouble == Some(reason);
-        trouble.get_or_create(&vec![("reason", reason.into())]).set(i64::from(is_so));
+        let is_present = figures.disk_trouble == Some(reason);
+        trouble.get_or_create(&vec![("reason", reason.into())]).set(i64::from(is_present));
     }
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
-
-    register_deadlines(&mut registry, &figures.deadlines);
-    register_targets(&mut registry, &figures.targets);
-    register_attachments(&mut registry, &figures.attachments);
-    transfers::register(&mut registry, &figures.transfers);
-
-    let mut text = String::new();
-    encode(&mut text, &registry)?;
-    Ok(text)
 }
 
+/// Registers the gauges that have no labels.
 fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+    register_replication_gauges(registry, figures);
+    register_queue_gauges(registry, figures);
+    register_health_gauges(registry, figures);
+}
+
+fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
-    let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
-    let HubMetricsSnapshot { unreadable, outbox, deferred, withdrawals, last_backup, .. } = *figures;
+    let HubMetricsSnapshot { outbox, deferred, .. } = *figures;
+
     gauge("log_leaves", "Leaves in the own log", figures.leaves);
     gauge("log_signed_leaves", "Leaves of the own log under a signed checkpoint", figures.signed_leaves);
     gauge("writer_outstanding_leaves", "Leaves accepted and not yet signed", figures.writer_outstanding);
@@ -110,6 +127,14 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
     gauge("store_envelope_bytes", "Disk space of envelopes, opening backups and large values", figures.envelope_bytes);
+}
+
+/// Registers the gauges that count what waits for a person or a deadline: reviews, held publishes and withdrawals.
+fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+    let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
+    let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
+    let withdrawals = figures.withdrawals;
+
     gauge("review_received", "Objects of other hubs that await review", figures.review.received);
     gauge("review_own", "Own objects with units that await review", figures.review.own);
     gauge("review_overdue", "Review items that are overdue", figures.review.overdue);
@@ -118,22 +143,32 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
         "POSIX time at which the oldest review item was queued; 0 for none",
         oldest,
     );
+
     gauge(
         "blocklist_values_waiting",
         "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
         figures.blocklist_waiting,
     );
     gauge("publishes_on_hold", "Publishes on hold; counting stops at 10,000", figures.holds);
+
     gauge(
         "withdrawals_awaiting_confirmation",
         "Withdrawn objects that are destroyed only if a person confirms it",
         withdrawals.awaiting_confirmation,
     );
     gauge("withdrawals_overdue", "Own withdrawals that a recipient has not honoured in time", withdrawals.overdue);
+}
+
+/// Registers the gauges for damaged data, expiry dates, and background work that is failing.
+fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+    let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
+    let HubMetricsSnapshot { unreadable, last_backup, .. } = *figures;
+
     gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
     gauge("extract_lag_changes", "Changes of objects whose extracts are not stored yet", figures.extract_lag);
     gauge("unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
     gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
+
     gauge(
         "certificate_expires_timestamp_seconds",
         "POSIX time at which the hub's certificate expires",
@@ -141,6 +176,7 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     );
     gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
     gauge("last_backup_timestamp_seconds", "POSIX time of the last complete `cresset backup`; 0 for none", last_backup);
+
     gauge(
         "erasure_incomplete",
         "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
@@ -156,6 +192,7 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
         "Whether the last request to the time-stamp authority failed",
         u64::from(figures.time_stamps_failing),
     );
+
     gauge("ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
     gauge(
         "targets_failing",
@@ -188,6 +225,7 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
         backlog.get_or_create(&target).set(signed(status.backlog));
         last_success.get_or_create(&target).set(signed(status.last_success.unwrap_or(0)));
     }
+
     registry.register(
         "target_failing",
         "Whether the connector's last pull or delivery failed, or single items fail",
@@ -213,6 +251,7 @@ fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::
     ] {
         registry.register(name, help, ConstGauge::new(signed(value)));
     }
+
     for (name, help, value) in [
         ("attachments_served_bytes", "Bytes of chunks served to other hubs since the start", served_bytes),
         ("attachments_fetched_bytes", "Bytes of chunks received from other hubs since the start", fetched_bytes),

@@ -75,7 +75,7 @@ async fn scrape(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     }
 }
 
-/// The metrics that every process has.
+/// Renders the metrics that every process has: its role, and the state of its connection to PostgreSQL.
 fn role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
     let (current, is_cut_off, lag_s) = match role {
         ProcessRole::Changing | ProcessRole::Writer(_) => ("writer", false, 0.0),
@@ -84,14 +84,18 @@ fn role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
             ("gateway", !view.is_current(), view.lag().map_or(f64::INFINITY, |lag| lag.as_secs_f64()))
         }
     };
+
+    // Every role has a series, which is 1 for the current role and 0 for the others.
     let roles = Family::<[(&str, &str); 1], Gauge>::default();
     for name in ["writer", "standby", "gateway"] {
         roles.get_or_create(&[("role", name)]).set(i64::from(name == current));
     }
+
     let cut_off = ConstGauge::new(i64::from(is_cut_off));
     let lag = ConstGauge::<f64>::new(lag_s);
     let lease = if let ProcessRole::Writer(status) = role { status.lease.as_ref() } else { None };
     let epoch = ConstGauge::<i64>::new(lease.map_or(0, |lease| lease.epoch().try_into().unwrap_or(i64::MAX)));
+
     let mut registry = Registry::with_prefix("cresset");
     registry.register("role", "Whether this process is the writer, a standby or a gateway process", roles);
     registry.register("database_unusable", "Whether a standby or gateway process cannot use PostgreSQL", cut_off);
@@ -101,6 +105,7 @@ fn role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
         "Epoch of the writer on PostgreSQL, which rises with each takeover; otherwise 0",
         epoch,
     );
+
     let mut text = String::new();
     encode_registry(&mut text, &registry)?;
     Ok(text)

@@ -59,14 +59,18 @@ impl ReplicaView {
         keys: Arc<dyn KeyStore>,
     ) -> Result<Self, ReplicaOpenError> {
         let replica = postgres.follow(ReadFrom::Standby)?;
+
+        // Subscribe before loading, so that no change in between is missed. The callback only sets flags for
+        // `refresh`.
         let pending = Arc::new(PendingReloads { anything: true.into(), ..PendingReloads::default() });
-        let noted = pending.clone();
+        let flags = pending.clone();
         replica.on_change(move |changes| {
-            noted.files.fetch_or(changes.files, Ordering::SeqCst);
-            noted.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
-            noted.anything.store(true, Ordering::SeqCst);
-            noted.changed.notify_one();
+            flags.files.fetch_or(changes.files, Ordering::SeqCst);
+            flags.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
+            flags.anything.store(true, Ordering::SeqCst);
+            flags.changed.notify_one();
         });
+
         let membership = membership_files(&replica)?;
         let backend = StorageBackend::Replica(replica.clone());
         let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
@@ -81,6 +85,8 @@ impl ReplicaView {
             refreshing: Mutex::default(),
             complete_at: Mutex::default(),
         };
+
+        // The view is not served until a refresh has found it complete.
         view.refresh();
         Ok(view)
     }
@@ -111,11 +117,16 @@ impl ReplicaView {
         let mut logged = self.refreshing.lock();
         let complete_at = Instant::now().checked_sub(self.replica.lag());
         let error = self.reload().err().map(|error| error.to_string());
-        if let Some(error) = error.as_ref().filter(|_| error != *logged) {
+        if error != *logged
+            && let Some(error) = &error
+        {
             tracing::warn!(error, "cannot load the hub's latest changes from the database");
         }
+
         if error.is_some() {
-            [&self.pending.anything, &self.pending.files].iter().for_each(|flag| flag.store(true, Ordering::SeqCst));
+            // Try again at the next refresh.
+            self.pending.anything.store(true, Ordering::SeqCst);
+            self.pending.files.store(true, Ordering::SeqCst);
         } else if !self.is_outdated.load(Ordering::SeqCst) {
             *self.complete_at.lock() = complete_at;
         }

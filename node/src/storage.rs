@@ -77,8 +77,8 @@ pub(crate) fn check(config: &HubConfig) -> Result<Vec<String>, StorageError> {
     let describe = |DatabaseStatus { name, primary, version, standbys, .. }: DatabaseStatus| {
         format!("`{name}` on PostgreSQL {version}, primary {primary}, {standbys} standbys connected")
     };
-    let statuses = selected(config)?.map(|postgres| postgres.check()).transpose()?;
-    Ok(statuses.into_iter().flatten().map(describe).collect())
+    let Some(postgres) = selected(config)? else { return Ok(Vec::new()) };
+    Ok(postgres.check()?.into_iter().map(describe).collect())
 }
 
 pub(crate) fn require_embedded(config: &HubConfig, what: &'static str) -> Result<(), StorageError> {

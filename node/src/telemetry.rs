@@ -20,6 +20,7 @@ pub(crate) enum LogFormat {
 /// Initialises logging. The default level is `info` for our crates and `warn` for libraries.
 pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
     let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
+
     // cryptoki logs an error for every token mechanism that it does not know, although we never use those. Targets match by prefix,
     // so `cresset` covers all our crates. Key and store operations are never traced. rmcp logs client input, even in warnings.
     let directives = match verbose {
@@ -31,6 +32,7 @@ pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
              tokio_postgres=info,postgres=info,lettre=info,rusty_s3=info,reqwest=info,hyper=info,h2=info,rmcp=error"
         }
     };
+
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);
     // This fails only if a subscriber is already installed, which is fine.
     let _ = match format.unwrap_or_else(by_terminal) {

@@ -2,7 +2,7 @@
 
 use std::fs::DirEntry;
 use std::io::Cursor;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
@@ -59,15 +59,15 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     let client = ControlClient::new(&config.api.socket);
     let request = Cursor::new(serde_json::to_vec(&request).map_err(ClientError::Json)?);
     // Without a deadline: copying attachments may take hours.
-    let made: BackupResponse = match client.send("/v1/backup", QueryStringBuilder::default(), request) {
+    let response: BackupResponse = match client.send("/v1/backup", QueryStringBuilder::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
             let store = open(&config.hub)?;
             back_up(&store, &DataDir::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
         }
-        made => made.map_err(ClientError::with_write_hint)?,
+        response => response.map_err(ClientError::with_write_hint)?,
     };
-    Ok(output.finish(&made, disk::text::backup)?)
+    Ok(output.finish(&response, disk::text::backup)?)
 }
 
 fn open(hub: &HubConfig) -> Result<Store, NodeError> {
@@ -88,37 +88,18 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         Some(name) => name.clone(),
         None => latest(&directory)?.0,
     };
-    let home = DataDir::new(&config.hub);
-    let consortium = match (home.consortium(), &arguments.consortium) {
-        (Err(DataDirError::Missing { .. }), Some(told)) => init::consortium(told)?,
+    let data_dir = DataDir::new(&config.hub);
+    let consortium = match (data_dir.consortium(), &arguments.consortium) {
+        (Err(DataDirError::Missing { .. }), Some(argument)) => init::consortium(argument)?,
         (Err(DataDirError::Missing { .. }), None) => return Err(NodeError::ConsortiumUnknown),
         (known, _) => known?,
     };
+
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
     let staged = StagedRestore::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     let lease = prepare_target(&config.hub)?;
-    let mut warnings = Vec::from_iter(journal_warning(&config.hub.fence_dir()));
-    if let Err(error) = journal::restore(&directory, &config.hub.fence_dir(), &config.hub.data_dir) {
-        warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
-    }
-    if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
-        if !home.software_keys().has_place_for(&keys) {
-            warnings.push("the backup has wrapped keys for which the configuration names no `software_keys`; they are not restored".into());
-        }
-        home.software_keys().restore(&keys)?;
-    }
-    // Accounts that were disabled between this backup and the newest stay disabled.
-    let newest = directory.join(latest(&directory)?.0).join("national");
-    if let Err(error) =
-        learn_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&config.hub.fence_dir()))
-    {
-        warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
-    }
-    if let Err(error) = learn_from_backups(&directory, &config.hub.fence_dir()) {
-        warnings.push(format!(
-            "values that were erased after this backup may be published again; erase them again: {error}"
-        ));
-    }
+
+    let mut warnings = restore_security_state(&config.hub, &data_dir, &directory, &staged)?;
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     if let Err(error) = cresset_attachments::backup::restore(&directory, &config.attachments_dir()) {
@@ -126,19 +107,65 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         let target = config.attachments_dir().display().to_string();
         warnings.push(format!("not all attachments are restored: {cause}; copy the rest of attachments/ to {target}"));
     }
+
     // The backup's roster could belong to another consortium than its manifest claims.
-    home.set_consortium(&consortium)?;
-    let is_fence = |file: DirEntry| file.path().extension().is_some_and(|extension| extension == "fence");
-    let fenced = config.hub.fence_dir().read_dir().is_ok_and(|files| files.flatten().any(is_fence));
+    data_dir.set_consortium(&consortium)?;
+    let has_fence = has_fence_file(&config.hub);
+
     if let Some(lease) = lease {
         migrate::migrate(&config.hub, &lease, MigrationTarget::Postgres)?;
         lease.release();
         let copy = config.hub.database_dir();
         std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file(&copy, source))?;
     }
+
     let rolled_back = cresset_hub::datasets::restore_notes();
-    let answer = BackupResponse { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
-    Ok(output.finish(&answer, |answer| disk::text::restored(answer, fenced))?)
+    let response = BackupResponse { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
+    Ok(output.finish(&response, |response| disk::text::restored(response, has_fence))?)
+}
+
+/// Restores the wrapped keys, and carries over what the restore must not undo: operator actions, revocations and
+/// erasures. Returns a warning for each that could not be carried over.
+fn restore_security_state(
+    hub: &HubConfig,
+    data_dir: &DataDir,
+    backups: &Path,
+    staged: &StagedRestore,
+) -> Result<Vec<String>, NodeError> {
+    let fence_dir = hub.fence_dir();
+    let mut warnings = Vec::from_iter(journal_warning(&fence_dir));
+    if let Err(error) = journal::restore(backups, &fence_dir, &hub.data_dir) {
+        warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
+    }
+
+    let backup_keys = SoftwareKeys::of_backup(|name| staged.folder(name));
+    if let Some(keys) = backup_keys.snapshot(staged.manifest().created)? {
+        if !data_dir.software_keys().has_place_for(&keys) {
+            let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
+                           they are not restored";
+            warnings.push(warning.into());
+        }
+        data_dir.software_keys().restore(&keys)?;
+    }
+
+    // Accounts that were disabled between this backup and the newest stay disabled.
+    let (newest_name, _) = latest(backups)?;
+    let newest = backups.join(newest_name).join("national");
+    if let Err(error) = learn_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&fence_dir)) {
+        warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
+    }
+
+    if let Err(error) = learn_from_backups(backups, &fence_dir) {
+        warnings.push(format!(
+            "values that were erased after this backup may be published again; erase them again: {error}"
+        ));
+    }
+    Ok(warnings)
+}
+
+fn has_fence_file(hub: &HubConfig) -> bool {
+    let is_fence = |file: DirEntry| file.path().extension().is_some_and(|extension| extension == "fence");
+    hub.fence_dir().read_dir().is_ok_and(|files| files.flatten().any(is_fence))
 }
 
 /// Checks that the target is empty, and returns the lease if the target is PostgreSQL.
@@ -150,11 +177,15 @@ fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     if database.exists() {
         return Err(RestoreError::Occupied { path: database }.into());
     }
-    let lease = (hub.storage.backend == BackendKind::Postgres).then(|| storage::acquire(hub)).transpose()?;
-    match lease.as_ref().map_or(Ok(()), |lease| prepare_restore(lease, &directories)) {
-        Err(MigrateError::TargetInUse) => return Err(StorageError::Occupied.into()),
-        prepared => prepared?,
+
+    let lease = if hub.storage.backend == BackendKind::Postgres { Some(storage::acquire(hub)?) } else { None };
+    if let Some(lease) = &lease {
+        match prepare_restore(lease, &directories) {
+            Err(MigrateError::TargetInUse) => return Err(StorageError::Occupied.into()),
+            prepared => prepared?,
+        }
     }
+
     if files::marker(hub).exists() {
         delete_outdated_fences(&directories)?;
     }

@@ -31,16 +31,19 @@ struct ConfigCheckReport {
     warnings: Vec<String>,
 }
 
+/// Validates the configuration at `path`, and prints its effective settings with any warnings.
 pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
     let detectors = config.detectors()?;
     cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
     let routing = config.hub.network.routing().map_err(ConfigError::from)?;
+
     let mut settings = settings(&config, &detectors, &routing);
     let databases = crate::storage::check(&config.hub)?;
     settings.push(("storage.backend", if databases.is_empty() { "embedded" } else { "postgres" }.to_owned()));
     settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
+
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
@@ -48,21 +51,31 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
         settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
     }
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
+
+    // These problems do not fail the check.
     let mut warnings = subject_claims(&config);
     warnings.extend(unlimited_assistants(&config));
     warnings.extend(sources(&config, &mut settings));
     warnings.extend(transfers(&config, &mut settings)?);
     warnings.extend(local_attachments(config.hub.storage.backend, &config.attachments_dir(), &config.hub.data_dir));
+
     // Last, so that a file that is not installed yet hides no invalid setting.
     preflight::check(&config)?;
-    let checked = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
-    output.print(&checked, |checked| {
-        let mut table = Table::new(2);
-        checked.settings.iter().for_each(|(key, value)| table.row([key, value]));
-        checked.warnings.iter().for_each(|warning| table.row(["warning", warning]));
-        format!("{} is valid. Effective settings:\n{}", checked.config, table.render())
-    });
+
+    let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
+    output.print(&report, format_report);
     Ok(ExitCode::Ok)
+}
+
+fn format_report(report: &ConfigCheckReport) -> String {
+    let mut table = Table::new(2);
+    for (key, value) in &report.settings {
+        table.row([*key, value.as_str()]);
+    }
+    for warning in &report.warnings {
+        table.row(["warning", warning]);
+    }
+    format!("{} is valid. Effective settings:\n{}", report.config, table.render())
 }
 
 /// Warns if a hub on PostgreSQL keeps attachments in its local data directory, which a standby on another machine cannot read.
@@ -76,9 +89,11 @@ fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) 
     })
 }
 
+/// Lists the effective settings that every hub has, as `(key, value)` in display order.
 fn settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&'static str, String)> {
     let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
     let listen = if listen.is_empty() { "nowhere: outgoing connections only".to_owned() } else { listen.join(", ") };
+
     vec![
         ("data_dir", config.hub.data_dir.display().to_string()),
         ("keys", place(&config.hub.keys)),
@@ -124,7 +139,11 @@ fn subject_claims(config: &Config) -> Vec<String> {
 
 /// Warns if an assistant that signs in at the identity provider would get a token for the whole API.
 fn unlimited_assistants(config: &Config) -> Option<String> {
-    let oidc = config.national.oidc.as_ref().filter(|_| config.national.mcp)?;
+    if !config.national.mcp {
+        return None;
+    }
+
+    let oidc = config.national.oidc.as_ref()?;
     let warning = "[national.oidc] has no `assistant_audience`, so an assistant that signs in as an analyst can use its token \
                    outside /mcp, with all rights of that analyst. See docs/guides/assistants.md";
     oidc.assistant_audience.is_none().then(|| warning.to_owned())
@@ -132,64 +151,104 @@ fn unlimited_assistants(config: &Config) -> Option<String> {
 
 /// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.
 fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let mut add = |kind: &'static str, name: &str, url: &str, egress: EgressSettings, key_file: Option<&Path>| {
-        // A password that was wrongly written into the URL is not shown.
-        let shown = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
-        settings.push((kind, format!("{name}: {shown}")));
-        let remote =
-            OutboundClient::new(url, &egress).err().map(|error| error.problem().one_line().replace(url, shown));
-        let key = key_file.and_then(|file| read_secret(file).err()).map(|error| error.to_string());
-        for problem in remote.into_iter().chain(key) {
-            warnings.push(format!("[[{kind}]] `{name}` cannot be used: {problem}"));
-        }
-    };
+    let mut report = SourceReport { settings, warnings: Vec::new() };
     for server in &config.misp {
-        add("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
+        report.add_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
     }
     for feed in &config.feed {
-        add("feed", &feed.name, &feed.url, feed.egress(), feed.key_file.as_deref());
+        report.add_server("feed", &feed.name, &feed.url, feed.egress(), feed.key_file.as_deref());
     }
     for source in &config.taxii {
-        add("taxii", &source.name, &source.url, source.egress(), source.key_file.as_deref());
+        report.add_server("taxii", &source.name, &source.url, source.egress(), source.key_file.as_deref());
     }
+
+    // The URL of a download can have a query, which is not shown.
     for source in &config.csaf {
-        let url = source.url.as_str().split(['?', '#']).next().unwrap_or_default();
-        add("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
+        let url = strip_query(source.url.as_str());
+        report.add_server("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
     }
     for source in &config.list {
-        let url = source.url.split(['?', '#']).next().unwrap_or_default();
-        add("list", &source.name, url, source.egress(), source.key_file.as_deref());
+        report.add_server("list", &source.name, strip_query(&source.url), source.egress(), source.key_file.as_deref());
     }
-    let exploited = config.exploited.iter().map(|it| ("exploited", &it.name, &it.url, &it.file, it.egress()));
-    let reference = config.reference.iter().map(|it| ("reference", &it.name, &it.url, &it.file, it.egress()));
-    let mut files = Vec::new();
-    for (kind, name, url, file, egress) in exploited.chain(reference) {
-        if let Some(url) = url.as_deref().and_then(|url| url.split(['?', '#']).next()) {
-            add(kind, name, url, egress, None);
+
+    report.add_catalogues(config);
+    report.warnings
+}
+
+/// Collects a setting for each source, and a warning for each that the hub cannot use.
+struct SourceReport<'a> {
+    settings: &'a mut Vec<(&'static str, String)>,
+    warnings: Vec<String>,
+}
+
+impl SourceReport<'_> {
+    fn add_server(
+        &mut self,
+        kind: &'static str,
+        name: &str,
+        url: &str,
+        egress: EgressSettings,
+        key_file: Option<&Path>,
+    ) {
+        // A password that was wrongly written into the URL is not shown.
+        let safe_url = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
+        self.settings.push((kind, format!("{name}: {safe_url}")));
+
+        if let Err(error) = OutboundClient::new(url, &egress) {
+            let problem = error.problem().one_line().replace(url, safe_url);
+            self.warnings.push(format!("[[{kind}]] `{name}` cannot be used: {problem}"));
         }
-        files.extend(file.as_ref().map(|file| (kind, name, file)));
-    }
-    for (kind, name, file) in files {
-        settings.push((kind, format!("{name}: {}", file.display())));
-        if !file.is_file() {
-            warnings.push(format!("[[{kind}]] `{name}` cannot be used: there is no file `{}`", file.display()));
+        if let Some(file) = key_file
+            && let Err(error) = read_secret(file)
+        {
+            self.warnings.push(format!("[[{kind}]] `{name}` cannot be used: {error}"));
         }
     }
-    warnings
+
+    /// Adds the lists of exploited vulnerabilities and the reference data: first those with a URL, then the files.
+    fn add_catalogues(&mut self, config: &Config) {
+        let exploited =
+            config.exploited.iter().map(|list| ("exploited", &list.name, &list.url, &list.file, list.egress()));
+        let reference =
+            config.reference.iter().map(|list| ("reference", &list.name, &list.url, &list.file, list.egress()));
+
+        let mut files = Vec::new();
+        for (kind, name, url, file, egress) in exploited.chain(reference) {
+            if let Some(url) = url {
+                self.add_server(kind, name, strip_query(url), egress, None);
+            }
+            if let Some(file) = file {
+                files.push((kind, name, file));
+            }
+        }
+
+        for (kind, name, file) in files {
+            self.settings.push((kind, format!("{name}: {}", file.display())));
+            if !file.is_file() {
+                self.warnings
+                    .push(format!("[[{kind}]] `{name}` cannot be used: there is no file `{}`", file.display()));
+            }
+        }
+    }
+}
+
+fn strip_query(url: &str) -> &str {
+    url.split(['?', '#']).next().unwrap_or_default()
 }
 
 /// Adds the transfers to `settings`, each receiver with the fingerprint of its key, and says which directories are missing.
 fn transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Result<Vec<String>, ConfigError> {
     cresset_transfer::export::check_config(&config.transfer_out)?;
+
     let mut warnings = Vec::new();
     let mut add = |section: &'static str, name: &str, directory: &Path, remark: &str| {
-        let shown = directory.display();
-        settings.push((section, format!("{name}: {shown}{remark}")));
+        let path = directory.display();
+        settings.push((section, format!("{name}: {path}{remark}")));
         if !directory.is_dir() {
-            warnings.push(format!("[[{section}]] `{name}` cannot be used: there is no directory `{shown}`"));
+            warnings.push(format!("[[{section}]] `{name}` cannot be used: there is no directory `{path}`"));
         }
     };
+
     for out in &config.transfer_out {
         let key = out.key().map(|key| format!(", fingerprint {}", key.fingerprint())).unwrap_or_default();
         add("transfer_out", &out.name, &out.directory, &key);

@@ -30,39 +30,58 @@ struct DoctorOutput {
     checks: Vec<Finding>,
 }
 
-/// Checks everything; a failed check does not stop the others.
+/// Runs all checks and prints their findings. A failed check does not stop the others, but sets the exit code.
 pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
-    let home = DataDir::on(&crate::storage::for_reading(&config.hub).unwrap_or_default(), &config.hub);
+    let data_dir = DataDir::on(&crate::storage::for_reading(&config.hub).unwrap_or_default(), &config.hub);
     let client = ControlClient::new(&config.api.socket);
     let daemon = client.get::<StatusResponse>("/v1/status");
-    let running = daemon.is_ok();
+    let status = daemon.as_ref().ok();
+    let is_running = status.is_some();
 
+    // The daemon and its stored data.
     let mut checks = vec![environment::daemon(&daemon)];
-    checks.extend(daemon.as_ref().ok().and_then(environment::store));
+    checks.extend(status.and_then(environment::store));
     checks.extend(storage::check(&config));
-    checks.extend(environment::data_keys(&config, daemon.as_ref().ok()));
-    checks.extend(daemon.as_ref().ok().and_then(environment::contributions));
-    checks.extend(daemon.as_ref().ok().and_then(environment::attachments));
-    checks.extend(token::check(&config, &home));
-    checks.extend(membership::check(&home, &config.hub.network.networks));
-    checks.extend(deadlines::check(&config, &home, daemon.as_ref().ok()));
-    let peers = running.then(|| client.get::<PeersResponse>("/v1/peers").ok()).flatten().map(|answer| answer.peers);
-    checks.extend(peers.as_deref().map(connections).unwrap_or_default());
-    checks.extend(daemon.iter().flat_map(|status| &status.queued).filter_map(deliveries));
-    checks.extend(daemon.iter().filter_map(environment::wire_version));
-    checks.push(environment::clock(&home, &peers.unwrap_or_default()));
-    checks.push(environment::disk(&config));
-    checks.extend((config.hub.storage.backend == BackendKind::Embedded).then(|| environment::fence(&config)));
-    if !environment::is_standby(&daemon) {
-        checks.extend(environment::ports(&config, running));
+    checks.extend(environment::data_keys(&config, status));
+    checks.extend(status.and_then(environment::contributions));
+    checks.extend(status.and_then(environment::attachments));
+
+    // Keys and membership.
+    checks.extend(token::check(&config, &data_dir));
+    checks.extend(membership::check(&data_dir, &config.hub.network.networks));
+    checks.extend(deadlines::check(&config, &data_dir, status));
+
+    // Other hubs, about which only a running daemon knows.
+    let mut peers = Vec::new();
+    if let Some(status) = status {
+        if let Ok(response) = client.get::<PeersResponse>("/v1/peers") {
+            peers = response.peers;
+            checks.extend(connections(&peers));
+        }
+        checks.extend(status.queued.iter().filter_map(deliveries));
+        checks.extend(environment::wire_version(status));
     }
-    checks.extend(daemon.iter().flat_map(|status| &status.targets).map(targets::check));
-    checks.extend(config.siem.iter().filter(|_| !running).map(siem::check));
-    if running {
+
+    // This machine.
+    checks.push(environment::clock(&data_dir, &peers));
+    checks.push(environment::disk(&config));
+    if config.hub.storage.backend == BackendKind::Embedded {
+        checks.push(environment::fence(&config));
+    }
+    if !environment::is_standby(&daemon) {
+        checks.extend(environment::ports(&config, is_running));
+    }
+
+    // External systems. A running daemon reports on them itself.
+    if let Some(status) = status {
+        checks.extend(status.targets.iter().map(targets::check));
         checks.extend(links::check(&client));
         checks.extend(blocklist::check(&client));
+    } else {
+        checks.extend(config.siem.iter().map(siem::check));
     }
+
     let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
     output.print(&DoctorOutput { config: path.display().to_string(), checks }, text);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })

@@ -143,13 +143,23 @@ impl NodeError {
         std::iter::successors(self.source(), |cause| (*cause).source()).map(|cause| cause.to_string())
     }
 
+    /// Maps the error to the exit code that tells scripts and systemd what kind of failure it was.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
-            Self::RecoveryKeyKept(_) | Self::Desk { source: DeskError::Address, .. } => ExitCode::Usage,
-            Self::PinsDiffer => ExitCode::Token,
             Self::Command(error) => error.exit_code(),
             Self::Enrol(error) => enrol_exit_code(error),
+
+            // The arguments or the configuration are wrong.
+            Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
+            Self::RecoveryKeyKept(_) | Self::Desk { source: DeskError::Address, .. } => ExitCode::Usage,
+            Self::Storage(
+                StorageError::NoDatabase
+                | StorageError::NoGateway
+                | StorageError::Postgres(PostgresError::Settings { .. }),
+            ) => ExitCode::Usage,
+
+            // The token failed, or refused the PIN.
+            Self::PinsDiffer => ExitCode::Token,
             Self::KeyStore(error)
             | Self::DataDir(DataDirError::KeyStore(error))
             | Self::Start(StartError::Hub(
@@ -158,30 +168,31 @@ impl NodeError {
                 // A distinct code stops systemd from restarting the hub, which would submit the same PIN again.
                 if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
             }
-            Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
+            Self::Replica(crate::replica::ReplicaOpenError::Start(StartError::Hub(
+                HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
+            ))) if error.forbids_login() => ExitCode::PinRefused,
+
+            // Another process is using the hub.
             Self::Socket(SocketError::Taken(_))
             | Self::DaemonRuns
             | Self::Storage(StorageError::WriterRuns)
             | Self::Store(StoreError::Locked { .. })
             | Self::Migrate(MigrateError::Store(StoreError::Locked { .. })) => ExitCode::Busy,
-            Self::Storage(
-                StorageError::NoDatabase
-                | StorageError::NoGateway
-                | StorageError::Postgres(PostgresError::Settings { .. }),
-            ) => ExitCode::Usage,
+
+            // Stored data is damaged, or differs from its copy.
+            Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
             Self::Migrate(MigrateError::Differs { .. }) | Self::Storage(StorageError::Differs(_)) => {
                 ExitCode::Integrity
             }
-            Self::Replica(crate::replica::ReplicaOpenError::Start(StartError::Hub(
-                HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
-            ))) if error.forbids_login() => ExitCode::PinRefused,
-            Self::Restore(RestoreError::Absent { .. }) => ExitCode::NotFound,
             Self::Restore(RestoreError::Damaged { .. }) => ExitCode::Integrity,
             Self::Store(StoreError::Damaged { .. } | StoreError::Inconsistent { .. }) => ExitCode::Integrity,
+
+            Self::Restore(RestoreError::Absent { .. }) => ExitCode::NotFound,
             _ => ExitCode::Failure,
         }
     }
 
+    /// Says what the user can do about the error, if anything is known.
     fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Command(error) => return error.hint(),
@@ -189,6 +200,8 @@ impl NodeError {
             Self::Config(ConfigError::Read { .. }) => "`cresset init` creates the file; use --config for another path",
             Self::Config(ConfigError::Parse { .. }) => "docs/reference/configuration.md explains every key",
             Self::Socket(error) => error.hint(),
+
+            // The token and its PIN.
             Self::KeyStore(KeyStoreError::PinRefused) => {
                 "run the command again with the right PIN; this counted as one failed login"
             }
@@ -198,20 +211,21 @@ impl NodeError {
             Self::KeyStore(KeyStoreError::Pin(PinError::NoCredential { .. })) => {
                 "run this at a terminal to type the PIN, or set CREDENTIALS_DIRECTORY to a directory with the PIN file"
             }
+            Self::KeyStore(KeyStoreError::NoToken { .. }) => {
+                "correct [keys] token; for a new hub, `cresset enrol request` initialises an empty token at a terminal or with --so-pin-file"
+            }
+            Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
+
+            // Setting up and enrolling.
             Self::Desk { source: DeskError::Rejected { .. }, .. } => {
                 "try again when the officers have signed the roster and a running hub or the issuing CA has it"
             }
             Self::Desk { .. } => "check the address and [network] proxy, or ask the issuing CA for a file",
             Self::NotEnrolled => "run `cresset enrol finish` first",
-            Self::KeyStore(KeyStoreError::NoToken { .. }) => {
-                "correct [keys] token; for a new hub, `cresset enrol request` initialises an empty token at a terminal or with --so-pin-file"
-            }
             Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
-            Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
             Self::DataDir(DataDirError::OtherConsortium(_)) => {
                 "each hub needs its own data directory; use another data_dir"
             }
-            Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
             Self::NotInitialised => {
                 "give `cresset init` or `cresset enrol request` the officers' id with --consortium ID"
             }
@@ -219,12 +233,17 @@ impl NodeError {
             Self::ConsortiumId { .. } => {
                 "it has 64 hexadecimal digits, or 16 groups of 6 digits; the officers publish it as `consortium.id`"
             }
+
+            // Repair and recovery.
+            Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
             Self::RecoveryFile(_) => "use the file that `cresset enrol request` completed when the request was made",
             Self::WelcomeMissing => "pass the welcome file with --welcome; the officers can create it again",
             Self::SoftwareKeysMissing => {
                 "`cresset restore` a backup first, name a newer --supplement, or put a copy of the `software_keys` directory back; \
                  without any, follow docs/guides/lose-a-token.md"
             }
+
+            // Starting the listeners.
             Self::Metrics { .. } => "set [metrics] listen to a free address",
             Self::Listener(error) => error.hint(),
             Self::Console(_) => "see docs/guides/console.md",

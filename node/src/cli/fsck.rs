@@ -29,20 +29,22 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     if arguments.repair {
         storage::require_embedded(&config.hub, "a repair")?;
     }
+
     let client = ControlClient::new(&config.api.socket);
     let bar = progress_bar();
     let daemon = if arguments.repair { client.get::<FsckState>("/v1/fsck") } else { client.post("/v1/fsck", &()) };
-    let found = match daemon {
+    let report = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
         Ok(state) => through_daemon(&client, state, &bar)?,
         Err(ClientError::Unreachable { .. }) => on_files(config, arguments, &bar)?,
         Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
-    output.print(&found, disk::text::fsck);
-    let needs_a_person = match &found.repair {
-        Some(_) => found.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
-        None => !found.findings.is_empty(),
+
+    output.print(&report, disk::text::fsck);
+    let needs_a_person = match &report.repair {
+        Some(_) => report.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
+        None => !report.findings.is_empty(),
     };
     Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
 }
@@ -56,29 +58,41 @@ fn through_daemon(client: &ControlClient, mut state: FsckState, bar: &ProgressBa
     state.report.ok_or(NodeError::Inspection(state.failure.unwrap_or_default()))
 }
 
+/// Opens the store of a stopped hub and checks it. An embedded store is also repaired if the arguments say so.
 fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
     super::refuse_root(config)?;
     let backend = storage::for_writing(&config.hub)?;
-    let home = DataDir::on(&backend, &config.hub);
-    let chain = home.chain(system_clock()(), &Verifier)?;
+    let data_dir = DataDir::on(&backend, &config.hub);
+
+    // The stored logs are checked against those that the roster lists.
+    let chain = data_dir.chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
-    let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
+    let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.manifest()?) };
     let progress = |progress: FsckProgress<'_>| show(bar, progress.part, progress.done, progress.total);
     let path = config.hub.database_dir();
+
+    // Only PostgreSQL has a lease.
     if let Some(lease) = backend.lease() {
         let store = Store::open_postgres(lease, &path)?;
         let keys = store.open_data_keys(&config.hub.erase_dir(), &*key_stores::open(config)?, &wrapping_key()?)?;
         store.attach_data_keys(keys);
         return Ok(answer(&store, &scope.look(&store, &progress)?));
     }
+
+    // An embedded store is checked even if its data keys cannot be opened. The report then says why.
     let (keys, not_decrypted) = key_access(config)?;
-    let found = if arguments.repair {
+    let report = if arguments.repair {
         let (store, mut repair) = scope.repair(&path, keys, &progress)?;
         let mut discarded = UnreadableCounts::default();
         if arguments.discard_unreadable {
             discarded = store.discard_unreadable()?;
-            repair.left.findings.retain(|it| !matches!(it.part, StorePart::Objects | StorePart::Rows("document")));
+
+            // What was discarded is no longer a finding.
+            repair
+                .left
+                .findings
+                .retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
         }
         repair_answer(&store, &repair, discarded.objects + discarded.documents)
     } else {
@@ -86,7 +100,7 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
         store.attach_key_access(keys);
         answer(&store, &scope.look(&store, &progress)?)
     };
-    Ok(FsckResponse { not_decrypted, ..found })
+    Ok(FsckResponse { not_decrypted, ..report })
 }
 
 /// Opens the data keys, or returns why they stay locked, so that a store can be checked even if the token is lost.

@@ -44,19 +44,20 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Nod
         Some(user) => repeat_as(user, path, &consortium)?,
         None => create_data_dir(&config, &consortium)?,
     }
-    let answer = InitReport {
+
+    let report = InitReport {
         config: path.display().to_string(),
         config_written,
         data_dir: data_dir.display().to_string(),
         consortium: consortium.to_string(),
     };
-    Ok(output.finish(&answer, text)?)
+    Ok(output.finish(&report, text)?)
 }
 
 /// Creates the data directory for a consortium. Refuses one that belongs to another.
 pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Result<(), NodeError> {
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.hub.data_dir);
-    made.map_err(|source| CommandError::file(&config.hub.data_dir, source))?;
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.hub.data_dir);
+    created.map_err(|source| CommandError::file(&config.hub.data_dir, source))?;
     let data_dir = DataDir::new(&config.hub);
     data_dir.create()?;
     Ok(data_dir.set_consortium(consortium)?)
@@ -77,37 +78,39 @@ fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Res
     Ok(())
 }
 
-fn text(done: &InitReport) -> String {
-    let what = if done.config_written { "written, with every key explained" } else { "found and kept" };
+fn text(report: &InitReport) -> String {
+    let state = if report.config_written { "written, with every key explained" } else { "found and kept" };
     format!(
-        "configuration  {} ({what})\ndata           {}\nconsortium     {}\n\nNext: read the configuration, then `cresset doctor` \
+        "configuration  {} ({state})\ndata           {}\nconsortium     {}\n\nNext: read the configuration, then `cresset doctor` \
          and `cresset enrol request`.\n",
-        done.config, done.data_dir, done.consortium
+        report.config, report.data_dir, report.consortium
     )
 }
 
 /// Parses a consortium id given in hexadecimal, as digit groups, or as a file with either.
 pub(super) fn consortium(text: &str) -> Result<ConsortiumId, NodeError> {
-    let wrong = |source| NodeError::ConsortiumId { text: text.to_owned(), source };
+    let to_error = |source| NodeError::ConsortiumId { text: text.to_owned(), source };
     // Parse the text first, so that a file named like an id cannot substitute another id.
-    let told = read_consortium_id(text);
-    if told.is_ok() || !Path::new(text).is_file() {
-        return told.map_err(wrong);
+    let parsed = read_consortium_id(text);
+    if parsed.is_ok() || !Path::new(text).is_file() {
+        return parsed.map_err(to_error);
     }
     let file = files::read(Path::new(text), CONSORTIUM_FILE_BYTES_MAX)?;
-    read_consortium_id(&String::from_utf8_lossy(&file)).map_err(wrong)
+    read_consortium_id(&String::from_utf8_lossy(&file)).map_err(to_error)
 }
 
 /// Writes the example configuration unless the file exists, and returns whether it did.
 fn write_example(path: &Path) -> Result<bool, CommandError> {
-    let at = |source| CommandError::file(path, source);
+    let to_error = |source| CommandError::file(path, source);
     if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
-        fs::create_dir_all(directory).map_err(at)?;
+        fs::create_dir_all(directory).map_err(to_error)?;
     }
     // The service user must be able to read it, and it holds no secrets.
     match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
-        Ok(mut file) => file.write_all(EXAMPLE.as_bytes()).and_then(|()| file.sync_all()).map(|()| true).map_err(at),
+        Ok(mut file) => {
+            file.write_all(EXAMPLE.as_bytes()).and_then(|()| file.sync_all()).map(|()| true).map_err(to_error)
+        }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => Err(at(error)),
+        Err(error) => Err(to_error(error)),
     }
 }

@@ -52,41 +52,43 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
     Ok(output.finish(&migrated, text)?)
 }
 
-/// Moves the store, and then the hub's files.
+/// Moves the store, and then the hub's files, to the back end `to`. Running it again finishes an interrupted move.
 pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationSummary, NodeError> {
     let database = StorageBackend::Writer(lease.clone());
     let disk = StorageBackend::Embedded;
     files::require_same_hub(hub, &database)?;
+    let (source, target) = match to {
+        MigrationTarget::Postgres => (&disk, &database),
+        MigrationTarget::Embedded => (&database, &disk),
+    };
+    files::check(hub, source, target)?;
+
     let path = hub.database_dir();
     let data_keys = hub.erase_dir();
     let fences = hub.fence_dir();
     let embedded = EmbeddedStorePaths { database: &path, data_keys: &data_keys, fences: &fences };
-    let (source, target) = if to == MigrationTarget::Postgres { (&disk, &database) } else { (&database, &disk) };
-    files::check(hub, source, target)?;
     let moved = match to {
         MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut reporter()),
         MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut reporter()),
     };
-    let (totals, files) = match moved {
-        Err(MigrateError::AlreadyMoved) => {
-            // Move the files only if the store was moved to this target. An empty store also opens, but has no identity.
-            let store = match to {
-                MigrationTarget::Postgres => Store::open_postgres(lease, &path),
-                // Opening would create a new store on a machine that is not the target.
-                MigrationTarget::Embedded if !path.join("CURRENT").exists() => {
-                    return Err(MigrateError::AlreadyMoved.into());
-                }
-                MigrationTarget::Embedded => Store::open(&path, &StoreOptions::default()),
-            };
-            store.and_then(|store| store.identity()).ok().flatten().ok_or(MigrateError::AlreadyMoved)?;
+
+    let (totals, file_count) = match moved {
+        Ok(totals) => (totals, files::replace(hub, source, target)?),
+        // An earlier run moved the store. Its files may follow only if that was to this target.
+        Err(MigrateError::AlreadyMoved) if has_store(hub, lease, to) => {
             (MigrationTotals::default(), files::resume(hub, source, target)?)
         }
-        moved => (moved?, files::replace(hub, source, target)?),
+        Err(error) => return Err(error.into()),
     };
+
+    // On PostgreSQL, standbys get the software keys from the database, and a marker keeps this disk from running
+    // the hub too.
     let software_keys = StandbyKeySync::restore(&database, hub)?;
     match to {
         MigrationTarget::Postgres => {
-            software_keys.map(|keys| keys.store(system_clock()())).transpose()?;
+            if let Some(keys) = software_keys {
+                keys.store(system_clock()())?;
+            }
             files::mark(hub)?;
         }
         MigrationTarget::Embedded => {
@@ -94,7 +96,19 @@ pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Re
             files::unmark(hub)?;
         }
     }
-    Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files })
+    Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files: file_count })
+}
+
+/// Whether `backend` holds a hub's store. An empty store also opens, but has no identity.
+fn has_store(hub: &HubConfig, lease: &Lease, backend: MigrationTarget) -> bool {
+    let path = hub.database_dir();
+    let store = match backend {
+        MigrationTarget::Postgres => Store::open_postgres(lease, &path),
+        // Opening would create a new store on a machine that is not the target.
+        MigrationTarget::Embedded if !path.join("CURRENT").exists() => return false,
+        MigrationTarget::Embedded => Store::open(&path, &StoreOptions::default()),
+    };
+    matches!(store.and_then(|store| store.identity()), Ok(Some(_)))
 }
 
 /// Reports on stderr: each phase at once, then every second at a terminal and less often in a log.
@@ -110,15 +124,15 @@ fn reporter() -> impl FnMut(MigrationProgress) {
     }
 }
 
-fn text(done: &MigrationSummary) -> String {
-    let (place, setting, source) = match done.backend {
+fn text(summary: &MigrationSummary) -> String {
+    let (place, setting, source) = match summary.backend {
         MigrationTarget::Postgres => ("PostgreSQL", "postgres", "db/ in the data directory"),
         MigrationTarget::Embedded => ("the data directory", "embedded", "the schema in PostgreSQL"),
     };
-    let moved = match (done.rows, done.files) {
+    let moved = match (summary.rows, summary.files) {
         (0, 0) => format!("The hub is already in {place}."),
         (rows, files) => {
-            format!("Moved and verified {rows} rows ({}) and {files} files into {place}.", bytes(done.bytes))
+            format!("Moved and verified {rows} rows ({}) and {files} files into {place}.", bytes(summary.bytes))
         }
     };
     format!(

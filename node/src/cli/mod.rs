@@ -49,10 +49,13 @@ pub fn main() -> ProcessExitCode {
     let cli: Cli = cresset_cli::parse(&HELP);
     telemetry::start(cli.log_format, cli.verbose);
     let output = Output { json: cli.json };
+
     if cli.version {
         version::run(output);
         return ExitCode::Ok.into();
     }
+
+    // Without a command, a person gets the help text, and a script an error in JSON.
     let Some(command) = &cli.command else {
         if cli.json {
             NodeError::NoCommand.print(true);
@@ -61,6 +64,7 @@ pub fn main() -> ProcessExitCode {
         }
         return ExitCode::Usage.into();
     };
+
     match run(command, &cli.config, output) {
         Ok(code) => code.into(),
         Err(error) => {
@@ -259,8 +263,10 @@ pub(crate) enum Command {
     Config(ConfigCommand),
 }
 
+/// Dispatches a command to its handler. `config` is the path of the configuration file.
 fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
     let outcome = match command {
+        // These work on the hub's own files and token, and have this crate's error type.
         Command::Init(arguments) => return init::run(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::check(config, output),
         Command::Doctor => return doctor::run(config, output),
@@ -268,6 +274,12 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Run(arguments) => return run::run(config, as_owner(config)?, arguments),
         Command::Migrate(arguments) => return migrate::run(&as_owner(config)?, arguments, output),
         Command::Signer => return signer::run(),
+        Command::Recover(arguments) => return recover::run(&as_owner(config)?, arguments, output),
+        Command::Backup(arguments) => return backup::backup(&Config::load(config)?, arguments, output),
+        Command::Restore(arguments) => return backup::restore(&as_owner(config)?, arguments, output),
+
+        // Nearly all others talk to the running hub through its control socket. First: sharing, withdrawal and
+        // review.
         Command::Publish(arguments) => {
             let config = Config::load(config)?;
             let client = ControlClient::new(&config.api.socket);
@@ -284,6 +296,8 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Review(command) => review::commands::run(&client(config)?, command, output),
         Command::Held => review::commands::held(&client(config)?, output),
         Command::Marking(arguments) => marking::run(arguments, output),
+
+        // Finding and analysing.
         Command::List(arguments) => list::commands::run(&client(config)?, arguments, output),
         Command::Search(arguments) => search::commands::run(&client(config)?, arguments, output),
         Command::Lookup(arguments) => cresset_analysis::commands::lookup::run(&client(config)?, arguments, output),
@@ -297,6 +311,8 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Reference(command) => cresset_analysis::commands::reference::run(&client(config)?, command, output),
         Command::Exploited(command) => cresset_analysis::commands::exploited::run(&client(config)?, command, output),
         Command::Show(arguments) => objects::commands::show(&client(config)?, arguments, output),
+
+        // Operating the hub.
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
             LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),
             LogCommand::ExportTiles(arguments) => log::static_log::export(&client(config)?, arguments, output),
@@ -313,6 +329,8 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Policy(command) => return policy::commands::run(command, || client(config), output),
         Command::Orders => orders::commands::orders(&client(config)?, output),
         Command::Status => status::commands::status(&client(config)?, output),
+
+        // Accounts and connected systems.
         Command::Account(command) => accounts::commands::run(&client(config)?, command, output),
         Command::Console(command) => console::commands::run(&client(config)?, command, output),
         Command::Contribution(command) => contributions::commands::run(&client(config)?, command, output),
@@ -324,6 +342,8 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),
         Command::Misp(command) => cresset_misp::commands::run(&client(config)?, command, output),
         Command::Openapi => output.finish(&Features::describe(), |api| api.to_pretty_json().unwrap_or_default()),
+
+        // Membership and audit.
         Command::Roster(RosterCommand::Import { file }) => roster::commands::import(&client(config)?, file, output),
         Command::Roster(RosterCommand::Consent(arguments)) => {
             roster::commands::consent(&client(config)?, arguments, output)
@@ -334,9 +354,6 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
         Command::NextGeneration(arguments) => recovery::commands::next(&client(config)?, arguments, output),
         Command::Proposals => cresset_proposals::commands::run(&client(config)?, output),
         Command::Renew(arguments) => renewal::commands::run(&client(config)?, arguments, output),
-        Command::Recover(arguments) => return recover::run(&as_owner(config)?, arguments, output),
-        Command::Backup(arguments) => return backup::backup(&Config::load(config)?, arguments, output),
-        Command::Restore(arguments) => return backup::restore(&as_owner(config)?, arguments, output),
         Command::Export(arguments) => export::commands::run(&client(config)?, arguments, output),
     };
     Ok(outcome?)

@@ -50,37 +50,53 @@ pub(crate) struct RecoverArguments {
     pub(crate) welcome: Option<PathBuf>,
 }
 
+/// Rebuilds a lost data directory from the recovery file, the token and the other hubs.
+///
+/// With `--request`, only writes a request for a new welcome file. Exits with `Pending` if something is still
+/// missing.
 pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> NodeCommandResult {
-    let home = DataDir::new(&config.hub);
-    let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
-    let mut snapshots = Vec::from_iter(file.software_keys.take());
-    for path in &arguments.supplement {
-        let supplement =
-            RecoverySupplement::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?).map_err(EnrolError::from)?;
-        file.encryption_keys.extend(supplement.open(&file.pair).map_err(EnrolError::from)?);
-        snapshots.extend(supplement.software_keys);
-    }
-    // The key store makes its directory, often `keys/software`, but not the parents.
-    home.create()?;
-    // Use only the newest snapshot: it is complete, and older ones would restore keys that were destroyed since.
-    if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
-        home.software_keys().restore(newest)?;
-    }
+    let file = load_recovery_keys(&DataDir::new(&config.hub), arguments)?;
+
+    // A token without ML-DSA leaves those keys on disk, and without them this hub cannot authenticate to others.
     let keys = key_stores::open(config)?;
     if keys.pq_custody() == PqCustody::Software && matches!(authentication_keys(&*keys).as_deref(), Ok([])) {
         return Err(NodeError::SoftwareKeysMissing);
     }
+
     if let Some(path) = &arguments.request {
         return ask(&*keys, &file, arguments, path, output);
     }
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
     let lost_journal = journal_warning(&config.hub.fence_dir());
-    let mut recovered = runtime.block_on(recover(config, keys, &file, arguments))?;
-    recovered.warnings.extend(lost_journal);
+    let mut report = runtime.block_on(recover(config, keys, &file, arguments))?;
+    report.warnings.extend(lost_journal);
     runtime.shutdown_timeout(THREADS_DEADLINE);
-    output.print(&recovered, text);
-    let is_whole = recovered.openings.missing.is_empty() && recovered.envelopes.missing == 0;
-    Ok(if is_whole { ExitCode::Ok } else { ExitCode::Pending })
+
+    output.print(&report, text);
+    let is_complete = report.openings.missing.is_empty() && report.envelopes.missing == 0;
+    Ok(if is_complete { ExitCode::Ok } else { ExitCode::Pending })
+}
+
+/// Reads the recovery file with its supplements, and restores the software keys in them to the data directory.
+fn load_recovery_keys(data_dir: &DataDir, arguments: &RecoverArguments) -> Result<recovery::RecoveryFile, NodeError> {
+    let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
+    let mut snapshots = Vec::from_iter(file.software_keys.take());
+    for path in &arguments.supplement {
+        let bytes = files::read(path, STATEMENT_BYTES_MAX)?;
+        let supplement = RecoverySupplement::from_bytes(&bytes).map_err(EnrolError::from)?;
+        file.encryption_keys.extend(supplement.open(&file.pair).map_err(EnrolError::from)?);
+        snapshots.extend(supplement.software_keys);
+    }
+
+    // The key store makes its directory, often `keys/software`, but not the parents.
+    data_dir.create()?;
+
+    // Use only the newest snapshot: it is complete, and older ones would restore keys that were destroyed since.
+    if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
+        data_dir.software_keys().restore(newest)?;
+    }
+    Ok(file)
 }
 
 /// Asks the officers for a welcome bundle with a new certificate.
@@ -95,13 +111,14 @@ fn ask(
     let log = manifest.value();
     let request = certificate(keys, log.consortium, log.hub, system_clock()())?;
     files::write(path, &request.to_bytes())?;
-    let asked =
+
+    let report =
         WelcomeRequestReport { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
-    output.print(&asked, |asked| {
+    output.print(&report, |report| {
         format!(
             "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset recover` with \
              --welcome.\n",
-            asked.request, asked.digest
+            report.request, report.digest
         )
     });
     Ok(ExitCode::Ok)
@@ -115,39 +132,44 @@ struct WelcomeRequestReport {
 
 /// Restores missing files from the recovery and welcome files. Only a valid welcome file overwrites existing ones.
 fn restore_files(
-    home: &DataDir,
+    data_dir: &DataDir,
     keys: &dyn KeyStore,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
 ) -> Result<(), NodeError> {
     let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
-    home.set_consortium(&manifest.value().consortium)?;
-    if matches!(home.manifest(), Err(DataDirError::Missing { .. })) {
-        home.set_manifest(manifest)?;
+    data_dir.set_consortium(&manifest.value().consortium)?;
+    if matches!(data_dir.manifest(), Err(DataDirError::Missing { .. })) {
+        data_dir.set_manifest(manifest)?;
     }
+
     // This marker shows that an empty database was lost, and is not new. Write it first: a daemon that found the other files
     // without it would start the log from scratch.
-    home.mark_log_begun(&home.manifest()?.value().origin)?;
-    let held = home.encryption_keys(keys, &wrapping_key()?)?;
+    data_dir.mark_log_begun(&data_dir.manifest()?.value().origin)?;
+
+    let stored_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
     for (period, pair) in &file.encryption_keys {
-        if held.iter().all(|(known, _)| known != period) {
-            home.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
+        if stored_keys.iter().all(|(stored_period, _)| stored_period != period) {
+            data_dir.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
         }
     }
-    let is_needed = matches!(home.certificates(), Err(DataDirError::Missing { .. }));
+
+    let needs_welcome = matches!(data_dir.certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
-        return if is_needed { Err(NodeError::WelcomeMissing) } else { Ok(()) };
+        return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };
     };
+
     // Roster and certificate of a backup may be older than the keys on the token.
     let welcome = files::read(welcome, PACKET_BYTES_MAX)?;
-    match finish::finish(home, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery) {
-        Err(error) if is_needed => return Err(error.into()),
+    match finish::finish(data_dir, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery) {
+        Err(error) if needs_welcome => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
         Ok(_) => {}
     }
     Ok(())
 }
 
+/// Restores the hub's files, and then runs a node for as long as it takes to fetch its log from the other hubs.
 async fn recover(
     config: &Config,
     keys: Arc<dyn KeyStore>,
@@ -157,29 +179,33 @@ async fn recover(
     // Hold the control socket, so that no daemon starts during the recovery.
     let _socket = socket::claim(&config.api.socket)?;
     restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;
+
     loop {
         let backend = storage::for_writing(&config.hub)?;
         // A recovery supplement (written at key renewal) may contain newer keys than the restored database.
         StandbyKeySync::discard(&backend, &config.hub)?;
+
         eprintln!("asking other hubs which log this hub writes now");
         find_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
+
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {
-            recovered = recover::run(&node.services.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
+            recovered = recover::run(&node.services.lifecycle, &file.pair, |progress| eprintln!("{progress}")) => Some(recovered),
             // The hub that was asked first had an outdated roster, so start again.
             () = current_log::superseded(&node.services.lifecycle) => None,
         };
         node.stop().await;
+
         if let Some(recovered) = recovered {
             return Ok(recovered.map_err(|error| StartError::Hub(error.into()))?);
         }
     }
 }
 
-fn text(done: &HubRecoveryReport) -> String {
-    let RecoveredOpenings { backups, private, held, missing } = &done.openings;
+fn text(report: &HubRecoveryReport) -> String {
+    let RecoveredOpenings { backups, private, held, missing } = &report.openings;
     let mut table = Table::new(0);
-    table.row(["log", &format!("{}: {} leaves", done.origin, done.leaves)]);
+    table.row(["log", &format!("{}: {} leaves", report.origin, report.leaves)]);
     table.row(["private openings", &format!("{held} of {private}, from {backups} backups")]);
     if !missing.is_empty() {
         let ranges = missing.iter().map(|(first, last)| match first == last {
@@ -189,8 +215,8 @@ fn text(done: &HubRecoveryReport) -> String {
         let ranges = ranges.collect::<Vec<_>>().join(", ");
         table.row(["not recovered", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
     }
-    let RecoveredEnvelopeCounts { back, missing } = done.envelopes;
+    let RecoveredEnvelopeCounts { back, missing } = report.envelopes;
     table.row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
-    done.warnings.iter().for_each(|warning| table.row(["warning", warning]));
+    report.warnings.iter().for_each(|warning| table.row(["warning", warning]));
     format!("{}\nNext: `cresset run`. Objects of other hubs are fetched again automatically.\n", table.render())
 }

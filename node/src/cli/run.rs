@@ -31,6 +31,7 @@ use cresset_hub::state::data_dir::DataDir;
 use cresset_tasks::JoinSetExt;
 use cresset_token::KeyStore;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -48,7 +49,7 @@ use crate::service::notify::notify;
 use crate::startup::Node;
 use crate::storage;
 use crate::telemetry::names;
-use crate::timestamps::Timestamper;
+use crate::timestamps::{AuthorityClient, Timestamper};
 
 /// How long in-flight requests may take at shutdown; systemd kills the process after 30 s.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
@@ -78,16 +79,20 @@ pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) 
         DataDir::new(&config.hub).create()?;
     }
     let keys = KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::command))?.joined();
+
     // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
     if let Ok(chain) = DataDir::new(&config.hub).chain(system_clock()(), &Verifier) {
         names::learn(&chain.effective());
     }
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
     let outcome = runtime.block_on(serve(config_file, config, keys, arguments));
     runtime.shutdown_timeout(THREADS_DEADLINE);
     outcome
 }
 
+/// Runs the hub until it is told to stop or fails, and restarts it within this process for any other
+/// [`StopReason`].
 async fn serve(
     config_file: &Path,
     mut config: Config,
@@ -95,19 +100,25 @@ async fn serve(
     arguments: &RunArguments,
 ) -> NodeCommandResult {
     let mut signals = Signals::install(config_file).map_err(NodeError::Runtime)?;
-    let mut pause = Duration::ZERO;
-    let mut before_reload = None;
-    let mut occasion = StandbyCause::Start;
+    let mut reopen_pause = Duration::ZERO;
+    let mut previous_config = None;
+    let mut standby_cause = StandbyCause::Start;
+
     loop {
-        let began = Instant::now();
-        let end = match arguments.gateway {
-            true => as_gateway(&config, keys.clone(), &mut signals).await,
-            false => as_writer(&config, keys.clone(), &mut signals, pause, occasion).await,
+        let started = Instant::now();
+        let result = if arguments.gateway {
+            as_gateway(&config, keys.clone(), &mut signals).await
+        } else {
+            as_writer(&config, keys.clone(), &mut signals, reopen_pause, standby_cause).await
         };
-        occasion =
-            if matches!(end, Ok(StopReason::LeaseLost(_))) { StandbyCause::LostLease } else { StandbyCause::Start };
-        let end = match (end, before_reload.take()) {
-            (Ok(end), _) => end,
+        standby_cause = match result {
+            Ok(StopReason::LeaseLost(_)) => StandbyCause::LostLease,
+            _ => StandbyCause::Start,
+        };
+
+        // An error means that the hub did not start. Right after a reload, the previous configuration gets one try.
+        let stop_reason = match (result, previous_config.take()) {
+            (Ok(stop_reason), _) => stop_reason,
             (Err(error), None) => return Err(error),
             (Err(error), Some(previous)) => {
                 let error = error.with_causes();
@@ -116,12 +127,13 @@ async fn serve(
                 continue;
             }
         };
-        match end {
+
+        match stop_reason {
             StopReason::Asked => return Ok(ExitCode::Ok),
             StopReason::Failed(error) => return Err(error),
             StopReason::Reload(next) => {
                 tracing::info!("reloading the configuration");
-                before_reload = Some(std::mem::replace(&mut config, *next));
+                previous_config = Some(std::mem::replace(&mut config, *next));
             }
             StopReason::NextGeneration => {
                 tracing::info!("the roster lists the next generation of this log: starting with it")
@@ -132,8 +144,12 @@ async fn serve(
             StopReason::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: reopening the database");
                 // A bad sector soon fails again, so back off and serve the stored data in between.
-                let again = began.elapsed() < pause + REOPENED_IN_VAIN;
-                pause = if again { (pause * 2).clamp(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX) } else { Duration::ZERO };
+                let failed_again_soon = started.elapsed() < reopen_pause + REOPENED_IN_VAIN;
+                reopen_pause = if failed_again_soon {
+                    (reopen_pause * 2).clamp(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX)
+                } else {
+                    Duration::ZERO
+                };
             }
         }
     }
@@ -160,22 +176,30 @@ async fn as_writer(
     keys: Arc<dyn KeyStore>,
     signals: &mut Signals,
     reopen_pause: Duration,
-    occasion: StandbyCause,
+    standby_cause: StandbyCause,
 ) -> Result<StopReason, NodeError> {
     let (control, _socket_file) = socket::claim(&config.api.socket)?;
+
     monitored(config, async |role| {
         let backend = tokio::select! {
             biased;
-            backend = standby::wait(&config.hub, &control, role, occasion) => backend?,
+            backend = standby::wait(&config.hub, &control, role, standby_cause) => backend?,
             next = signals.next(config, "localhost") => return Ok(StopReason::after_signal(next)),
         };
-        let end = live(config, &backend, keys, control, role, signals, reopen_pause).await;
-        let Some(lease) = backend.lease() else { return end };
+
+        let result = live(config, &backend, keys, control, role, signals, reopen_pause).await;
+
+        // On PostgreSQL, a failure may only be the first sign of a lost lease, after which this process becomes a
+        // standby and does not exit.
+        let Some(lease) = backend.lease() else { return result };
         cresset_tasks::block_in_place(|| {
-            let has_failed = matches!(end, Err(_) | Ok(StopReason::Failed(_)));
+            let has_failed = matches!(result, Err(_) | Ok(StopReason::Failed(_)));
             let lost = if has_failed { lease.wait_lost(LEASE_VERDICT_WAIT) } else { None };
             lease.release();
-            lost.map_or(end, |reason| Ok(StopReason::LeaseLost(reason)))
+            match lost {
+                Some(reason) => Ok(StopReason::LeaseLost(reason)),
+                None => result,
+            }
         })
     })
     .await
@@ -195,14 +219,15 @@ async fn monitored(
     let listener = TcpListener::bind(address).await.map_err(|source| NodeError::Metrics { address, source })?;
     let (role, watched) = watch::channel(ProcessRole::Changing);
     let stop = CancellationToken::new();
-    let pages =
+    let server =
         axum::serve(listener, monitoring::router(watched)).with_graceful_shutdown(stop.clone().cancelled_owned());
-    let pages = cresset_tasks::spawn(pages.into_future());
-    let end = work(&role).await;
+    let server = cresset_tasks::spawn(server.into_future());
+
+    let result = work(&role).await;
     stop.cancel();
     // The address is free at once; only a stalled client makes this wait.
-    let _ = tokio::time::timeout(MONITORING_DEADLINE, pages).await;
-    end
+    let _ = tokio::time::timeout(MONITORING_DEADLINE, server).await;
+    result
 }
 
 /// Runs the node with its control API and gateways until it stops.
@@ -229,67 +254,114 @@ async fn live(
     let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
     let extracting = features.context.access.clone().follow_extracts(extractors);
     role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
-    let stop = CancellationToken::new();
-    let mut servers = JoinSet::new();
 
-    let control_api =
-        crate::routes::router(&node, &features, console.clone()).into_make_service_with_connect_info::<Caller>();
-    let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
-    servers.spawn_boxed(control_api.into_future());
-    let https_handle = axum_server::Handle::new();
+    let mut tasks = ServerTasks::new();
+    let control_api = crate::routes::router(&node, &features, console.clone());
+    tasks.serve_control_api(control, control_api);
     if let Some((listener, tokens)) = https {
-        servers.spawn_boxed(listener.serve(features.router(tokens), https_handle.clone()));
+        tasks.running.spawn_boxed(listener.serve(features.router(tokens), tasks.https_handle.clone()));
     }
-    let evicting = features.context.access.clone().evict_removed();
-    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
-    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(extracting).map(|_| Ok(())));
-    let discarding =
-        features.context.submissions.clone().discard_erased(features.context.access.follower("submissions"));
-    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
-    let warning = service_log::run(node.control.status.clone());
-    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(warning).map(|_| Ok(())));
-    if let Some(console) = console {
-        servers.spawn_boxed(console.run(stop.clone()).map(Ok));
-    }
-    for feature in &features.all {
-        node.control.status.targets.register(feature);
-        servers.spawn_boxed(feature.clone().run(stop.clone()).map(Ok));
-    }
-    if let Some(authority) = authority {
-        let log = node.services.log.clone();
-        let status = node.control.status.timestamps.clone();
-        let timestamper: Arc<dyn HubFeature> =
-            Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status));
-        node.control.status.targets.register(&timestamper);
-        servers.spawn_boxed(timestamper.run(stop.clone()).map(Ok));
-    }
+    tasks.spawn_housekeeping(&node, &features, extracting.boxed());
+    tasks.spawn_features(&node, &features, console, authority);
+
+    // The features would keep the database open after the node has stopped.
     let domain = domain(&features);
-    // The features would keep the database open.
     drop(features);
-    let naming = follow_names(node.services.log.membership.changes());
-    servers.spawn_boxed(stop.clone().run_until_cancelled_owned(naming).map(|_| Ok(())));
+    tasks.spawn_until_stopped(follow_names(node.services.log.membership.changes()).boxed());
     notify("READY=1");
-    let end = tokio::select! {
+
+    // Run until there is a reason to stop.
+    let lifecycle = &node.services.lifecycle;
+    let is_embedded = backend.lease().is_none();
+    let stop_reason = tokio::select! {
         next = signals.next(config, &domain) => StopReason::after_signal(next),
         reason = standby::lease_lost(backend) => StopReason::LeaseLost(reason),
-        () = succession::listed(&node.services.lifecycle) => StopReason::NextGeneration,
-        () = repair::wait_for_disk_recovery(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => StopReason::DiskIsBack,
+        () = succession::listed(lifecycle) => StopReason::NextGeneration,
+        () = repair::wait_for_disk_recovery(lifecycle, reopen_pause), if is_embedded => StopReason::DiskIsBack,
         ended = node.services.tasks.failure() => StopReason::Failed(NodeError::Task(ended)),
-        _ = servers.join_next() => StopReason::Failed(NodeError::Runtime(io::Error::other("a server task stopped unexpectedly"))),
+        _ = tasks.running.join_next() => {
+            StopReason::Failed(NodeError::Runtime(io::Error::other("a server task stopped unexpectedly")))
+        }
     };
-    notify(if matches!(end, StopReason::Asked | StopReason::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
+
+    let will_exit = matches!(stop_reason, StopReason::Asked | StopReason::Failed(_));
+    notify(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(ProcessRole::Changing);
-    stop.cancel();
-    let deadline = if matches!(end, StopReason::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
-    https_handle.graceful_shutdown(Some(deadline));
-    let drained = tokio::time::timeout(deadline, async { while servers.join_next().await.is_some() {} }).await;
-    if drained.is_err() {
-        tracing::warn!("some requests were still in progress at shutdown; committed data is kept");
-    }
-    drop(servers);
+    let deadline = if matches!(stop_reason, StopReason::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
+    tasks.shut_down(deadline).await;
     node.stop().await;
     tracing::info!("the hub has stopped");
-    Ok(end)
+    Ok(stop_reason)
+}
+
+/// The servers and background tasks that run beside a node. None of them should end before [`Self::shut_down`].
+struct ServerTasks {
+    running: JoinSet<io::Result<()>>,
+    stop: CancellationToken,
+    https_handle: axum_server::Handle<std::net::SocketAddr>,
+}
+
+impl ServerTasks {
+    fn new() -> Self {
+        Self { running: JoinSet::new(), stop: CancellationToken::new(), https_handle: axum_server::Handle::new() }
+    }
+
+    fn serve_control_api(&mut self, socket: UnixListener, routes: axum::Router) {
+        let server = axum::serve(socket, routes.into_make_service_with_connect_info::<Caller>());
+        self.running.spawn_boxed(server.with_graceful_shutdown(self.stop.clone().cancelled_owned()).into_future());
+    }
+
+    /// Starts the tasks that keep caches, extracts and submissions in step with the store, and the service log.
+    fn spawn_housekeeping(&mut self, node: &Node, features: &Features, extracting: BoxFuture<'static, ()>) {
+        let context = &features.context;
+        self.spawn_until_stopped(context.access.clone().evict_removed().boxed());
+        self.spawn_until_stopped(extracting);
+        let changes = context.access.follower("submissions");
+        self.spawn_until_stopped(context.submissions.clone().discard_erased(changes).boxed());
+        self.spawn_until_stopped(service_log::run(node.control.status.clone()).boxed());
+    }
+
+    /// Starts the console, the background work of each feature, and time stamping if an authority is configured.
+    fn spawn_features(
+        &mut self,
+        node: &Node,
+        features: &Features,
+        console: Option<Arc<Console>>,
+        authority: Option<AuthorityClient>,
+    ) {
+        if let Some(console) = console {
+            self.running.spawn_boxed(console.run(self.stop.clone()).map(Ok));
+        }
+        for feature in &features.all {
+            self.spawn_feature(node, feature.clone());
+        }
+
+        if let Some(authority) = authority {
+            let log = node.services.log.clone();
+            let status = node.control.status.timestamps.clone();
+            self.spawn_feature(node, Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status)));
+        }
+    }
+
+    fn spawn_feature(&mut self, node: &Node, feature: Arc<dyn HubFeature>) {
+        node.control.status.targets.register(&feature);
+        self.running.spawn_boxed(feature.run(self.stop.clone()).map(Ok));
+    }
+
+    fn spawn_until_stopped(&mut self, work: BoxFuture<'static, ()>) {
+        self.running.spawn_boxed(self.stop.clone().run_until_cancelled_owned(work).map(|_| Ok(())));
+    }
+
+    /// Tells all tasks to stop, and aborts those that have not ended within `deadline`.
+    async fn shut_down(mut self, deadline: Duration) {
+        self.stop.cancel();
+        self.https_handle.graceful_shutdown(Some(deadline));
+
+        let draining = async { while self.running.join_next().await.is_some() {} };
+        if tokio::time::timeout(deadline, draining).await.is_err() {
+            tracing::warn!("some requests were still in progress at shutdown; committed data is kept");
+        }
+    }
 }
 
 async fn follow_names(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
@@ -314,12 +386,14 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
     let features = Features::open(node, accounts, folder.clone(), config, config.connectors())?;
+
     let subjects = node.services.subjects.with_gateways(features.data.clone());
     debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
     // Not fatal, because a hub must start even on a full disk.
     if let Err(error) = cresset_tasks::block_in_place(|| subjects.erase_restored_items()) {
         tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");
     }
+
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
     let listener = Listener::open(&config.national, folder, &domain(&features), features.context.hub.now())?;

@@ -16,10 +16,11 @@ impl Config {
         let roster = self.hub.data_dir.join("roster");
         let mut paths = all(self);
         paths.retain(|path| path.is_relative());
-        let found_in = |base: &Path| {
+
+        let count_existing = |base: &Path| {
             paths.iter().map(|path| &**path).chain([&roster]).filter(|path| base.join(path).exists()).count()
         };
-        let base = if found_in(working_directory) > found_in(directory) {
+        let base = if count_existing(working_directory) > count_existing(directory) {
             tracing::warn!(
                 directory = %working_directory.display(),
                 "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
@@ -28,14 +29,17 @@ impl Config {
         } else {
             directory
         };
+
         for path in paths {
             *path = base.join(&*path);
         }
         self.hub.configured_paths = all(self).into_iter().map(|path| path.clone()).collect();
+
         for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
             // A token profile is a file path if it contains a slash, and otherwise a name.
             if let KeyStoreConfig::Pkcs11(token) = keys
-                && let Some(profile) = token.profile.as_mut().filter(|profile| profile.contains('/'))
+                && let Some(profile) = &mut token.profile
+                && profile.contains('/')
             {
                 let file = base.join(&*profile);
                 if file.exists() {
@@ -46,10 +50,13 @@ impl Config {
     }
 }
 
+/// Returns the paths of files and directories in all sections of the configuration, so that they can be rewritten.
 fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     let hub = &mut config.hub;
     let national = &mut config.national;
     let mut paths = vec![&mut hub.data_dir, &mut config.api.socket];
+
+    // The current and the former key store.
     for keys in std::iter::once(&mut hub.keys).chain(&mut hub.former_keys) {
         match keys {
             KeyStoreConfig::File(files) => paths.push(&mut files.directory),
@@ -61,6 +68,8 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
             }
         }
     }
+
+    // Settings that may be absent. Those that are set are added at the end.
     let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
     optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
     optional.push(&mut hub.network.proxy_credentials_file);
@@ -69,6 +78,8 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     let databases = hub.storage.database.iter_mut().chain(&mut hub.storage.key_database);
     optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
+
+    // Connectors and exports.
     paths.extend(config.misp.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.feed.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.taxii.iter_mut().flat_map(|section| section.paths()));
@@ -83,6 +94,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     paths.extend(config.notify.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.audit_export.iter_mut().map(|section| &mut section.directory));
+
     paths.extend(optional.into_iter().flatten());
     paths
 }

@@ -81,6 +81,8 @@ impl Features {
             submissions: node.submissions.clone(),
             ..GatewayContext::new(services, accounts.clone(), national.default_pap.clone())
         };
+
+        // First the features that others use, or that are in both lists below.
         let taxonomies = national.taxonomies.as_deref();
         let misp = MispGateway::open(&context, node.contributions.clone(), directory, taxonomies, misp_connectors)?;
         let misp = Arc::new(misp.with_formats(&national.misp_formats));
@@ -97,6 +99,7 @@ impl Features {
         status.block_lists.register(&block_lists);
         status.transfers.register(&transfers);
 
+        // A search for a person's data, and its erasure, must reach everything in this list.
         let data: Vec<Arc<dyn GatewayData>> = vec![
             misp.clone(),
             node.submissions.clone(),
@@ -109,6 +112,8 @@ impl Features {
             Arc::new(SavedSearches::new(&context)),
             notifier.clone(),
         ];
+
+        // The features whose routes, pages and background work the node runs.
         let mut all: Vec<Arc<dyn HubFeature>> = vec![
             misp.clone(),
             Arc::new(TaxiiGateway::new(&context, &config.taxii)),
@@ -132,12 +137,10 @@ impl Features {
             node.attachments.clone(),
         ];
         if let Some(section) = &config.audit_export {
-            all.push(Arc::new(ScheduledExport::new(
-                node.control.export.clone(),
-                section.clone(),
-                &config.hub.data_dir,
-            )));
+            let export = ScheduledExport::new(node.control.export.clone(), section.clone(), &config.hub.data_dir);
+            all.push(Arc::new(export));
         }
+
         Ok(Self { context, all, data, misp, block_lists, alerts, matching, reports })
     }
 

@@ -9,32 +9,37 @@ use prometheus_client::registry::Registry;
 
 use super::values::{Labels, signed};
 
+/// Registers the metrics of each outgoing and incoming transfer, and how many incoming ones have each kind of
+/// problem.
 pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
     let [files, objects, withdrawals, skipped] = std::array::from_fn(|_| Family::<Labels, Counter>::default());
     let [last_file, missing, set_aside, trouble] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
-    let common = |name: &str, direction: &str, totals: [u64; 3], last: Option<u64>| {
-        let labels: Labels = vec![("name", name.to_owned()), ("direction", direction.to_owned())];
-        for (family, total) in [&files, &objects, &withdrawals].into_iter().zip(totals) {
-            family.get_or_create(&labels).inc_by(total);
-        }
-        last_file.get_or_create(&labels).set(signed(last.unwrap_or(0)));
-        labels
-    };
+
     for export in &status.outgoing {
-        common(&export.target.name, "out", [export.files, export.sent, export.withdrawn], export.last_written);
+        let labels = transfer_labels(&export.target.name, "out");
+        files.get_or_create(&labels).inc_by(export.files);
+        objects.get_or_create(&labels).inc_by(export.sent);
+        withdrawals.get_or_create(&labels).inc_by(export.withdrawn);
+        last_file.get_or_create(&labels).set(signed(export.last_written.unwrap_or(0)));
     }
+
     for import in &status.incoming {
-        let totals = [import.totals.files, import.totals.objects, import.totals.withdrawals];
-        let labels = common(&import.target.name, "in", totals, import.last_imported);
+        let labels = transfer_labels(&import.target.name, "in");
+        files.get_or_create(&labels).inc_by(import.totals.files);
+        objects.get_or_create(&labels).inc_by(import.totals.objects);
+        withdrawals.get_or_create(&labels).inc_by(import.totals.withdrawals);
+        last_file.get_or_create(&labels).set(signed(import.last_imported.unwrap_or(0)));
         skipped.get_or_create(&labels).inc_by(import.totals.skipped);
         missing.get_or_create(&labels).set(signed(import.missing_files()));
         set_aside.get_or_create(&labels).set(signed(import.set_aside.len() as u64));
     }
+
     // All series are always exported, so that alert rules can rely on them.
     for (kind, reason) in ImportProblemKind::ALL {
         let count = status.incoming.iter().filter(|import| import.has(kind)).count();
         trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(signed(count as u64));
     }
+
     registry.register("transfer_files", "Transfer files written or imported", files);
     registry.register("transfer_objects", "Versions of objects sent or imported", objects);
     registry.register("transfer_withdrawals", "Withdrawals sent or carried out", withdrawals);
@@ -48,6 +53,10 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
          (docs/guides/transfers.md has the metrics of each transfer)",
         trouble,
     );
+}
+
+fn transfer_labels(name: &str, direction: &str) -> Labels {
+    vec![("name", name.to_owned()), ("direction", direction.to_owned())]
 }
 
 #[cfg(test)]

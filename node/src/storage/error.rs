@@ -28,8 +28,10 @@ pub(crate) enum StorageError {
 }
 
 impl Diagnostic for StorageError {
+    /// Describes the error for an operator, with a hint on what to do.
     fn problem(&self) -> Problem {
         match self {
+            // The configuration does not fit where the hub's data is.
             Self::NoDatabase => Problem::hinted(
                 "the configuration names no PostgreSQL database",
                 "add [storage.database]; see docs/guides/high-availability.md",
@@ -55,6 +57,8 @@ impl Diagnostic for StorageError {
                 "the database and the data directory belong to different hubs",
                 "give each hub its own schema and data_dir",
             ),
+
+            // A migration, a restore or another command cannot go on.
             Self::NoFiles => Problem::hinted(
                 "neither the data directory nor PostgreSQL has the hub's files: it is not enrolled, or has \
                  already been migrated",
@@ -73,6 +77,7 @@ impl Diagnostic for StorageError {
                 "another process is this hub's writer",
                 "stop the standbys, then the writer, and repeat the command",
             ),
+
             Self::Postgres(error) | Self::Files(DataDirError::Postgres(error)) => error.problem(),
             Self::NoGateway | Self::Files(..) => Problem::new(self),
         }

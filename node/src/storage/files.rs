@@ -144,11 +144,15 @@ struct StateFileSet(BTreeMap<(bool, usize, String), Vec<u8>>);
 impl StateFileSet {
     fn of(config: &HubConfig, backend: &StorageBackend) -> Result<Self, DataDirError> {
         let mut files = BTreeMap::new();
-        for (number, (folder, own)) in folders(config, backend).iter().zip(NAMES).enumerate() {
-            let is_state = |name: &str| matches(own, name) && !is_configured(config, &folder.directory().join(name));
+        for (number, (folder, patterns)) in folders(config, backend).iter().zip(NAMES).enumerate() {
+            let is_state =
+                |name: &str| matches(patterns, name) && !is_configured(config, &folder.directory().join(name));
             let exists = folder.is_shared() || folder.directory().is_dir();
-            for name in exists.then(|| folder.names()).transpose()?.into_iter().flatten().filter(|name| is_state(name))
-            {
+            if !exists {
+                continue;
+            }
+
+            for name in folder.names()?.into_iter().filter(|name| is_state(name)) {
                 files.insert((name == MANIFEST, number, name.clone()), folder.read(&name, FILE_BYTES_MAX)?);
             }
         }

@@ -27,7 +27,9 @@ pub(super) fn annotate(line: &str) -> String {
 
 fn annotate_with(names: &HubNamesById, line: &str) -> String {
     let mut added = String::new();
-    if let Some(object) = line.strip_suffix('}').filter(|_| line.starts_with('{')) {
+    if line.starts_with('{')
+        && let Some(object) = line.strip_suffix('}')
+    {
         // Quotes inside strings are escaped, so text from a peer cannot look like a field.
         for member in object.split(",\"") {
             if let Some((field, value)) = member.split_once("\":\"")
@@ -38,6 +40,7 @@ fn annotate_with(names: &HubNamesById, line: &str) -> String {
         }
         return format!("{object}{added}}}");
     }
+
     for (field, value) in line.split(' ').filter_map(|word| word.split_once('=')) {
         if let Some(name) = names.get(value) {
             let _ = write!(added, " {field}_name={name}");

@@ -37,12 +37,12 @@ outbound_section! {
         /// The authority's URL, HTTP or HTTPS.
         pub(crate) url: String,
         /// Seconds between time stamps.
-        #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
+        #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
         every: u64,
     }
 }
 
-const fn hourly() -> u64 {
+const fn default_interval_s() -> u64 {
     3_600
 }
 
@@ -95,17 +95,20 @@ impl HubFeature for Timestamper {
 }
 
 impl Connector for Timestamper {
+    /// Obtains a time stamp for the newest checkpoint, and says when to run next.
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        let every = self.authority.every;
-        if !std::mem::replace(&mut self.has_started, true)
-            && let Some(last) = newest_time(&self.store, &self.log.id)
-        {
+        let interval_s = self.authority.every;
+        let is_first_step = !self.has_started;
+        self.has_started = true;
+
+        if is_first_step && let Some(last) = newest_time(&self.store, &self.log.id) {
             // Resume the schedule from the last stored time stamp, so that a restart neither buys an extra one nor delays the next.
             self.status.last.store(last, Ordering::Relaxed);
             self.handle.set_last_success(Some(last));
-            let pause = last.saturating_add(every).saturating_sub(self.log.now().0).min(every);
+            let pause = last.saturating_add(interval_s).saturating_sub(self.log.now().0).min(interval_s);
             return Ok(StepProgress::Postponed(Duration::from_secs(pause)));
         }
+
         let outcome = self.authority.stamp(&self.log, &self.store).await;
         self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
         match outcome {
@@ -113,7 +116,9 @@ impl Connector for Timestamper {
                 self.status.last.store(time, Ordering::Relaxed);
                 Ok(StepProgress::Idle)
             }
-            Ok(None) => Ok(StepProgress::Postponed(Duration::from_secs(every.min(RECHECK_SECONDS)))),
+
+            // There is no checkpoint without a time stamp, so look again soon.
+            Ok(None) => Ok(StepProgress::Postponed(Duration::from_secs(interval_s.min(RECHECK_SECONDS)))),
             Err(error @ StampError::Status(_, retry_after)) => {
                 Err(ConnectorFailure::new(&error).with_retry_after(retry_after))
             }
@@ -131,6 +136,7 @@ impl AuthorityClient {
         if store.cursors.cursor(&name)?.is_some() {
             return Ok(None);
         }
+
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
         let query = cresset_timestamp::request(&checkpoint, nonce)?;
         let request = self.remote.post().header(CONTENT_TYPE, "application/timestamp-query").body(query);
@@ -138,11 +144,14 @@ impl AuthorityClient {
         if !response.status.is_success() {
             return Err(StampError::Status(response.status, connector::retry_after(&response.headers)));
         }
+
+        // The token must be for this checkpoint, and its nonce shows that it is no replay of an earlier response.
         let token = TimestampToken::from_response(&response.body)?;
         token.covers(&checkpoint)?;
         if token.nonce != Some(nonce) {
             return Err(StampError::Nonce);
         }
+
         store.cursors.set_cursor(&name, &response.body)?;
         Ok(Some(token.time.0))
     }

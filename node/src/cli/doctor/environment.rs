@@ -24,8 +24,8 @@ use cresset_token::TokenCheck as Finding;
 
 use crate::config::Config;
 
-pub(super) fn daemon(answer: &Result<StatusResponse, ClientError>) -> Finding {
-    match answer {
+pub(super) fn daemon(response: &Result<StatusResponse, ClientError>) -> Finding {
+    match response {
         Ok(StatusResponse { gate: SigningStatus::Open, hub, uptime_s, .. }) => {
             Finding::ok("daemon", format!("{hub} has run for {}", span(*uptime_s)))
         }
@@ -39,13 +39,13 @@ pub(super) fn daemon(answer: &Result<StatusResponse, ClientError>) -> Finding {
         Err(ClientError::Unreachable { .. }) => {
             Finding::warn("daemon", "not running", "`systemctl start cresset`, or `cresset run` by hand")
         }
-        Err(error) if is_standby(answer) => Finding::ok("daemon", error.to_string()),
+        Err(error) if is_standby(response) => Finding::ok("daemon", error.to_string()),
         Err(error) => Finding::fail("daemon", error.to_string(), "see its log"),
     }
 }
 
-pub(super) fn is_standby(answer: &Result<StatusResponse, ClientError>) -> bool {
-    matches!(answer, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
+pub(super) fn is_standby(response: &Result<StatusResponse, ClientError>) -> bool {
+    matches!(response, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
 }
 
 pub(super) fn store(status: &StatusResponse) -> Option<Finding> {
@@ -55,15 +55,15 @@ pub(super) fn store(status: &StatusResponse) -> Option<Finding> {
 
 pub(super) fn wire_version(status: &StatusResponse) -> Option<Finding> {
     let WireVersions { in_force, supported, not_ready } = &status.wire_version;
-    (in_force < supported && not_ready.is_empty()).then(|| {
-        let finding =
-            format!("the roster says {in_force}, but every hub speaks {supported}, which needs less traffic and disk");
-        Finding::warn(
-            "wire version",
-            finding,
-            "ask the officers to raise it with `cresset-pki roster next --wire-version`",
-        )
-    })
+    let can_be_raised = in_force < supported && not_ready.is_empty();
+    if !can_be_raised {
+        return None;
+    }
+
+    let finding =
+        format!("the roster says {in_force}, but every hub speaks {supported}, which needs less traffic and disk");
+    let remedy = "ask the officers to raise it with `cresset-pki roster next --wire-version`";
+    Some(Finding::warn("wire version", finding, remedy))
 }
 
 pub(super) fn attachments(status: &StatusResponse) -> Option<Finding> {
@@ -74,25 +74,27 @@ pub(super) fn attachments(status: &StatusResponse) -> Option<Finding> {
 /// Checks that stored data can be decrypted. For a stopped hub this detects only the loss of all keys; `log fsck` checks each key.
 pub(super) fn data_keys(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
     const CHECK: &str = "data keys";
-    let of_status = |status: &StatusResponse| UnreadableCounts {
+    let count_unreadable = |status: &StatusResponse| UnreadableCounts {
         objects: status.unreadable_objects,
         documents: status.unreadable_documents,
     };
+
     let kek = config.hub.erase_dir().join("kek");
     // Ignore I/O errors: this user may lack access to the data directory.
     let is_embedded =
         config.hub.storage.backend == BackendKind::Embedded && config.hub.database_dir().join("CURRENT").exists();
     let is_lost = is_embedded && matches!(kek.try_exists(), Ok(false));
     let lost = is_lost.then(|| format!("{} is missing: stored objects cannot be read", kek.display()));
-    match status.map(of_status).and_then(unreadable::summary).or(lost) {
+
+    match status.map(count_unreadable).and_then(unreadable::summary).or(lost) {
         Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
         None => status.map(|_| Finding::ok(CHECK, "no stored object is known to be unreadable")),
     }
 }
 
 pub(super) fn contributions(status: &StatusResponse) -> Option<Finding> {
-    let words = || format!("{} contributions wait for an operator to publish or refuse them", status.contributions);
-    (status.contributions > 0).then(|| Finding::warn("contributions", words(), "`cresset contribution list`"))
+    let message = || format!("{} contributions wait for an operator to publish or refuse them", status.contributions);
+    (status.contributions > 0).then(|| Finding::warn("contributions", message(), "`cresset contribution list`"))
 }
 
 /// Compares the clock with the roster's date, and with the other hubs' clocks.
@@ -107,16 +109,18 @@ pub(super) fn clock(home: &DataDir, peers: &[PeerResponse]) -> Finding {
 }
 
 pub(super) fn disk(config: &Config) -> Finding {
-    let place = existing(&config.hub.data_dir);
-    let free = match rustix::fs::statvfs(&place) {
+    let path = existing(&config.hub.data_dir);
+    let free = match rustix::fs::statvfs(&path) {
         Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
-        Err(error) => return Finding::fail("disk", format!("{}: {error}", place.display()), "is data_dir right?"),
+        Err(error) => return Finding::fail("disk", format!("{}: {error}", path.display()), "is data_dir right?"),
     };
-    let words = format!("{} free at {}", bytes(free), place.display());
+    let message = format!("{} free at {}", bytes(free), path.display());
     match free {
-        0..DISK_FAIL_BYTES => Finding::fail("disk", words, "free disk space: a full disk stops the log"),
-        _ if free < DISK_WARN_BYTES => Finding::warn("disk", words, "free disk space, or lower [storage] relay_bytes"),
-        _ => Finding::ok("disk", words),
+        0..DISK_FAIL_BYTES => Finding::fail("disk", message, "free disk space: a full disk stops the log"),
+        _ if free < DISK_WARN_BYTES => {
+            Finding::warn("disk", message, "free disk space, or lower [storage] relay_bytes")
+        }
+        _ => Finding::ok("disk", message),
     }
 }
 

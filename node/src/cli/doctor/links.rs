@@ -20,6 +20,7 @@ fn of_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {
         let remedy = "`cresset misp test` says more; docs/guides/misp.md";
         return vec![Finding::fail("misp", format!("{}: {error}", server.name), remedy)];
     }
+
     let warning =
         |warning: &String| Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/misp.md");
     let answers = Finding::ok("misp", format!("{} answers: {}", server.name, test.version));

@@ -16,42 +16,39 @@ use rustls::pki_types::CertificateDer;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
 
-pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
-    let Ok(consortium) = home.consortium() else {
+/// Checks the consortium id and the roster on disk, and then this hub's place in that roster.
+pub(super) fn check(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
+    let Ok(consortium) = data_dir.consortium() else {
         return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")];
     };
     let now = system_clock()();
     let mut findings = vec![Finding::ok("consortium", consortium.to_string())];
-    let chain = match home.chain(now, &Verifier) {
-        Ok(chain) if chain.is_disputed() => {
-            let twin = "two conflicting rosters have the same version and a quorum's signatures";
-            findings.push(Finding::fail(
-                "roster",
-                twin,
-                "tell the officers: they must sign a resolution that names both",
-            ));
-            chain
-        }
+
+    // All further checks need the roster.
+    let chain = match data_dir.chain(now, &Verifier) {
         Ok(chain) => chain,
         Err(DataDirError::Missing { .. }) => {
             findings.push(Finding::fail("roster", "not enrolled yet", ENROL));
             return findings;
         }
         Err(error) => {
-            findings.push(Finding::fail(
-                "roster",
-                error.to_string(),
-                "docs/reference/data-directory.md: import the chain again",
-            ));
+            let remedy = "docs/reference/data-directory.md: import the chain again";
+            findings.push(Finding::fail("roster", error.to_string(), remedy));
             return findings;
         }
     };
+    if chain.is_disputed() {
+        let problem = "two conflicting rosters have the same version and a quorum's signatures";
+        let remedy = "tell the officers: they must sign a resolution that names both";
+        findings.push(Finding::fail("roster", problem, remedy));
+    }
+
     let roster = chain.effective();
-    findings.push(standing(home, &roster));
-    findings.extend(reach(home, &roster, networks));
-    findings.extend(suspended(home, &chain, now));
-    findings.extend(stopped(home));
-    findings.extend(certificate(home, &roster));
+    findings.push(standing(data_dir, &roster));
+    findings.extend(reach(data_dir, &roster, networks));
+    findings.extend(suspended(data_dir, &chain, now));
+    findings.extend(stopped(data_dir));
+    findings.extend(certificate(data_dir, &roster));
     findings
 }
 
@@ -60,6 +57,7 @@ fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
         Ok(manifest) => manifest.value().hub,
         Err(error) => return Finding::fail("membership", error.to_string(), ENROL),
     };
+
     match roster.hub(&me).map(|hub| (hub.status, format!("{} {}", hub.country, hub.domain))) {
         Some((HubStatus::Active, name)) => {
             Finding::ok("membership", format!("{name} is active in roster version {}", roster.version()))
@@ -81,8 +79,8 @@ fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option
     let hubs: Vec<&str> = roster.active_hubs().filter(is_out_of_reach).map(|hub| hub.domain.as_str()).collect();
     const REMEDY: &str = "those hubs must connect to this one; `networks` in the configuration selects the endpoints that this hub dials";
     (!hubs.is_empty()).then(|| {
-        let words = format!("no endpoint of {} is on {}", hubs.join(", "), networks.join(", "));
-        Finding::warn("reach", words, REMEDY)
+        let message = format!("no endpoint of {} is on {}", hubs.join(", "), networks.join(", "));
+        Finding::warn("reach", message, REMEDY)
     })
 }
 
@@ -90,9 +88,9 @@ fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Fi
     let me = home.manifest().ok()?.value().hub;
     match suspensions_on_disk(home, chain) {
         Ok(suspensions) => suspensions.counting(chain.effective().active_hubs().count(), now).get(&me).map(|body| {
-            let words =
+            let message =
                 format!("suspended by `{}` until {}: {}", clean(&body.role), time(body.until.0), clean(&body.reason));
-            Finding::fail("suspension", words, "talk to that officer; the suspension ends automatically")
+            Finding::fail("suspension", message, "talk to that officer; the suspension ends automatically")
         }),
         Err(error) => Some(Finding::fail("suspension", error.to_string(), "docs/reference/data-directory.md")),
     }
@@ -106,10 +104,10 @@ fn stopped(home: &DataDir) -> Option<Finding> {
     };
     let releases = brake.releases.as_ref().map(|order| format!("releases are stopped by {order}"));
     let blocked = (!brake.blocked.is_empty()).then(|| format!("{} hubs are blocked here", brake.blocked.len()));
-    let words: Vec<String> = releases.into_iter().chain(blocked).collect();
+    let messages: Vec<String> = releases.into_iter().chain(blocked).collect();
     const REMEDY: &str =
         "`cresset release start` and `cresset peer unblock HUB` end it; `cresset status` has the reasons";
-    (!words.is_empty()).then(|| Finding::warn("brake", words.join("; "), REMEDY))
+    (!messages.is_empty()).then(|| Finding::warn("brake", messages.join("; "), REMEDY))
 }
 
 fn certificate(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {

@@ -22,38 +22,42 @@ use crate::key_stores::KeyStores;
 const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
-pub(super) fn check(config: &Config, home: &DataDir) -> Vec<Finding> {
-    let (where_, mut findings) = match &config.hub.keys {
+/// Logs in to the hub's key store, and tries out its keys. Stops early if the login fails or a key is missing.
+pub(super) fn check(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
+    let (location, mut findings) = match &config.hub.keys {
         KeyStoreConfig::File(file) => (format!("key files in {}", file.directory.display()), Vec::new()),
         KeyStoreConfig::Pkcs11(token) => (format!("token with {}", token.token), complaints(token)),
     };
+
     let stores = match KeyStores::open(config, cresset_token::open) {
         Ok(stores) => stores,
         Err(error) => {
-            findings.push(Finding::fail("token", format!("{where_}: {error}"), remedy(&error)));
+            findings.push(Finding::fail("token", format!("{location}: {error}"), remedy(&error)));
             return findings;
         }
     };
     let keys = stores.joined();
-    findings.push(login(config, &where_, keys.pq_custody()));
+    findings.push(login(config, &location, keys.pq_custody()));
+
     let Ok(names) = HubKeyNames::standard() else { return findings };
-    let missing = missing(&*keys, &names, home);
+    let missing = missing(&*keys, &names, data_dir);
     if !missing.is_empty() {
         let finding = format!("missing or unusable: {}", missing.join(", "));
-        findings.push(Finding::fail(
-            "keys",
-            finding,
-            "is this the right token? Before enrolment, `cresset enrol request` makes what is missing",
-        ));
+        let advice = "is this the right token? Before enrolment, `cresset enrol request` makes what is missing";
+        findings.push(Finding::fail("keys", finding, advice));
         return findings;
     }
     findings.push(Finding::ok("keys", "tls, auth, log (both), wrap"));
+
+    // Wrapping a dummy secret shows which mechanism the token uses.
     if let Ok(wrapped) = keys.wrap(&names.wrapping, PROBE, &[0; 32]) {
         findings.push(Finding::ok("wrapping", cresset_token::wrapping_method(&wrapped)));
     }
     findings.push(signing(&*keys, &names));
-    findings.push(encryption(home, &*keys, &names));
-    findings.extend(stores.former.as_ref().map(|former| former_token(home, &*stores.current, &**former)));
+    findings.push(encryption(data_dir, &*keys, &names));
+    if let Some(former) = &stores.former {
+        findings.push(former_token(data_dir, &*stores.current, &**former));
+    }
     findings
 }
 
@@ -73,7 +77,11 @@ fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -
 }
 
 /// Lists what the former token is still needed for. Every key on it counts, because the hub destroys keys when they expire.
-fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Result<Vec<&'static str>, KeyStoreError> {
+fn needed(
+    data_dir: &DataDir,
+    current: &dyn KeyStore,
+    former: &dyn KeyStore,
+) -> Result<Vec<&'static str>, KeyStoreError> {
     let mut needed = Vec::new();
     if !tls_keys(former)?.is_empty() {
         needed.push("the TLS key");
@@ -81,16 +89,25 @@ fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Resu
     if !authentication_keys(former)?.is_empty() {
         needed.push("the authentication key");
     }
-    let roster = home.chain(system_clock()(), &Verifier).ok().map(|chain| chain.effective());
-    let me = home.manifest().ok().map(|manifest| manifest.value().hub);
-    let listed = roster.as_ref().zip(me).and_then(|(roster, me)| roster.hub(&me));
-    for log in listed.map_or(&[][..], |hub| &hub.logs) {
-        if !held(former, log)?.is_empty() {
-            needed.push("log keys");
-            break;
+
+    // The roster says which logs this hub has, and so which log keys to look for.
+    let roster = data_dir.chain(system_clock()(), &Verifier).ok().map(|chain| chain.effective());
+    let own_id = data_dir.manifest().ok().map(|manifest| manifest.value().hub);
+    if let (Some(roster), Some(own_id)) = (&roster, own_id)
+        && let Some(hub) = roster.hub(&own_id)
+    {
+        for log in &hub.logs {
+            if !held(former, log)?.is_empty() {
+                needed.push("log keys");
+                break;
+            }
         }
     }
-    if !matches!(home.encryption_keys(current, &wrapping_key()?), Ok(held) if !held.is_empty()) {
+
+    // The encryption keys on disk depend on the former token until the current one can unwrap them.
+    let unwrapped = data_dir.encryption_keys(current, &wrapping_key()?);
+    let is_rewrapped = unwrapped.is_ok_and(|keys| !keys.is_empty());
+    if !is_rewrapped {
         needed.push("the keys that it has wrapped: start the hub once");
     }
     Ok(needed)
@@ -100,21 +117,21 @@ fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Resu
 fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
     let examination = TokenDiagnostics::begin(&token.module, Some(token.token.clone()), token.profile.clone());
     // If the token cannot be examined, opening it fails too, and the caller reports that.
-    let said = examination.and_then(|examination| examination.look()).unwrap_or_default();
+    let findings = examination.and_then(|examination| examination.look()).unwrap_or_default();
     let matters =
         |check: &Finding| check.verdict != TokenCheckStatus::Ok && ["pin", "sessions", "module"].contains(&check.check);
-    said.into_iter().filter(matters).collect()
+    findings.into_iter().filter(matters).collect()
 }
 
-fn login(config: &Config, where_: &str, custody: PqCustody) -> Finding {
+fn login(config: &Config, location: &str, custody: PqCustody) -> Finding {
     match (&config.hub.keys, custody) {
         (KeyStoreConfig::File(_), _) => {
-            Finding::warn("token", where_, "key files are for tests; a hub's keys belong on a token")
+            Finding::warn("token", location, "key files are for tests; a hub's keys belong on a token")
         }
-        (_, PqCustody::Token) => Finding::ok("token", format!("{where_}, ML-DSA on the token")),
+        (_, PqCustody::Token) => Finding::ok("token", format!("{location}, ML-DSA on the token")),
         (_, PqCustody::Software) => Finding::warn(
             "token",
-            format!("{where_}, no ML-DSA on it"),
+            format!("{location}, no ML-DSA on it"),
             "post-quantum keys are stored wrapped on disk, as the roster states; a token with ML-DSA is better",
         ),
     }
@@ -123,18 +140,18 @@ fn login(config: &Config, where_: &str, custody: PqCustody) -> Finding {
 fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<String> {
     // Use 32 bytes, because some tokens wrap only key-sized secrets.
     let wrap = keys.wrap(&names.wrapping, PROBE, &[0; 32]).map(|_| ());
-    let found = [
+    let results = [
         ("tls", any(tls_keys(keys), &names.tls)),
         ("auth", any(authentication_keys(keys), &names.authentication)),
         ("log", log_keys(keys, home)),
         ("wrap", wrap),
     ];
-    let said = |(name, result): (&str, Result<(), KeyStoreError>)| match result {
+    let describe_failure = |(name, result): (&str, Result<(), KeyStoreError>)| match result {
         Ok(()) => None,
         Err(KeyStoreError::NotFound { .. }) => Some(name.to_owned()),
         Err(error) => Some(format!("{name} ({error})")),
     };
-    found.into_iter().filter_map(said).collect()
+    results.into_iter().filter_map(describe_failure).collect()
 }
 
 /// Checks that a TLS or authentication key exists under at least one of its two names.

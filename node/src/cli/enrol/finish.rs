@@ -33,27 +33,39 @@ pub(crate) struct EnrolFinishArguments {
     desk: Option<String>,
 }
 
+/// Installs the welcome bundle (roster and certificate), from a file or from the issuing service.
 pub(super) fn run(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
-    let home = DataDir::on(&storage::for_reading(&config.hub)?, &config.hub);
-    known_consortium(&home)?;
+    let data_dir = DataDir::on(&storage::for_reading(&config.hub)?, &config.hub);
+    known_consortium(&data_dir)?;
+
+    // Fetching needs the keys. They are kept, so that the token is opened only once.
     let (bundle, keys) = match &arguments.welcome {
         Some(path) => (read(path)?, None),
         None => {
             let keys = key_stores::open(config)?;
-            (fetch(config, &home, &*keys, arguments.desk.as_deref().unwrap_or_default())?, Some(keys))
+            let address = arguments.desk.as_deref().unwrap_or_default();
+            let bundle = fetch(config, &data_dir, &*keys, address)?;
+            (bundle, Some(keys))
         }
     };
+
     // A running hub would not notice a roster that is only written to its files.
     let hub = ControlClient::new(&config.api.socket);
     match hub.upload::<WelcomeReport>("/v1/welcome", QueryStringBuilder::default(), bundle.clone()) {
         Err(ClientError::Unreachable { .. }) => {}
         report => return Ok(output.finish(&report?, |report| text(report, RUNNING))?),
     }
-    let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
-    let keys = keys.map_or_else(|| key_stores::open(config), Ok)?;
+
+    // The hub is not running, so write its files directly.
+    let data_dir = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
+    let keys = match keys {
+        Some(keys) => keys,
+        None => key_stores::open(config)?,
+    };
     let now = system_clock()();
-    let roster = finish(&home, &*keys, &bundle, now, WelcomePurpose::Enrolment)?;
-    Ok(output.finish(&WelcomeReport::new(&home, &roster, now)?, |report| text(report, STOPPED))?)
+    let roster = finish(&data_dir, &*keys, &bundle, now, WelcomePurpose::Enrolment)?;
+    let report = WelcomeReport::new(&data_dir, &roster, now)?;
+    Ok(output.finish(&report, |report| text(report, STOPPED))?)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, CommandError> {

@@ -35,10 +35,11 @@ pub(super) fn choose(
     if replace && path.exists() {
         return Err(NodeError::RecoveryKeyKept("--recovery-key-out names an existing file; choose a new path"));
     }
-    match home.requested_recovery_key()?.filter(|_| !replace) {
-        Some(key) if path.exists() => compare(path, &key).map(|()| (key, true)),
-        Some(key) => Ok((key, false)),
-        None => Ok((recovery::read_or_create(path).map_err(EnrolError::from)?.public().clone(), true)),
+
+    match home.requested_recovery_key()? {
+        Some(key) if !replace && path.exists() => compare(path, &key).map(|()| (key, true)),
+        Some(key) if !replace => Ok((key, false)),
+        _ => Ok((recovery::read_or_create(path).map_err(EnrolError::from)?.public().clone(), true)),
     }
 }
 

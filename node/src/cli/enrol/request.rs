@@ -1,6 +1,6 @@
 //! `cresset enrol request`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
@@ -17,6 +17,7 @@ use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_token::KeyStore;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
@@ -80,47 +81,52 @@ struct EnrolRequestReport {
     recovery_key_fingerprint: String,
 }
 
+/// Creates the hub's keys and its recovery file, and writes the enrolment request for the consortium's officers.
 pub(super) fn run(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> NodeCommandResult {
     let now = system_clock()();
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::consortium(text)?)?;
     }
-    let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
-    let consortium = known_consortium(&home)?;
+    let data_dir = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
+    let consortium = known_consortium(&data_dir)?;
+
     // Validate all arguments before creating any key.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let jurisdiction = country(jurisdiction)?;
     let country = country(&arguments.country)?;
     let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
-    let read = |path: &PathBuf| files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster);
-    let founding = arguments.founding.as_ref().map(read).transpose()?;
-    let roster = founding.map(|bytes| current_roster(&consortium, &bytes, now)).transpose()?;
+    let roster = match &arguments.founding {
+        Some(path) => {
+            let bytes = files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster)?;
+            Some(current_roster(&consortium, &bytes, now)?)
+        }
+        None => None,
+    };
 
-    // A hub that has made a request has its keys somewhere, and an empty token would only hide that they are missing.
-    let is_new = matches!(home.manifest(), Err(DataDirError::Missing { .. }));
-    let initialised =
-        if is_new { token::initialise(&config.hub.keys, arguments.so_pin_file.as_deref())? } else { None };
-    let keys = initialised.map_or_else(|| key_stores::open(config), Ok)?;
+    let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
     let (recovery_key, is_in_file) =
-        recovery_key::choose(&home, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
+        recovery_key::choose(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
+
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
-    let order = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
-    let (request, checked) = requests::make(&home, &*keys, order, now)?;
-    if let Some(roster) = roster.filter(|roster| roster.hub(&checked.body().hub).is_none()) {
+    let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
+    let (request, checked) = requests::make(&data_dir, &*keys, params, now)?;
+    if let Some(roster) = roster
+        && roster.hub(&checked.body().hub).is_none()
+    {
         checked.check_against(&roster).map_err(EnrolError::from)?;
     }
+
+    // A repeated request may keep a recovery key whose file is already offline, and cannot be updated.
     if is_in_file {
-        let held = home.encryption_keys(&*keys, &wrapping_key()?)?;
-        let software_keys = home.software_keys().snapshot(system_clock()())?;
-        recovery::complete(&arguments.recovery_key_out, &held, &home.manifest()?, software_keys.as_ref())
-            .map_err(EnrolError::from)?;
-        home.set_requested_recovery_key(&checked.body().recovery_key)?;
+        complete_recovery_file(&data_dir, &*keys, &arguments.recovery_key_out)?;
+        data_dir.set_requested_recovery_key(&checked.body().recovery_key)?;
     }
+
     files::write(&arguments.out, &request.to_bytes())?;
     let recovery_file = arguments.recovery_key_out.display().to_string();
-    let answer = EnrolRequestReport {
+    let report = EnrolRequestReport {
         request: arguments.out.display().to_string(),
         digest: HEXLOWER.encode(checked.digest()),
         hub: checked.body().hub.to_string(),
@@ -132,7 +138,29 @@ pub(super) fn run(config: &Config, arguments: &EnrolRequestArguments, output: Ou
         recovery_key: is_in_file.then_some(recovery_file),
         recovery_key_fingerprint: recovery::fingerprint(&checked.body().recovery_key),
     };
-    Ok(output.finish(&answer, requested)?)
+    Ok(output.finish(&report, requested)?)
+}
+
+fn open_or_initialise_token(
+    config: &Config,
+    data_dir: &DataDir,
+    so_pin_file: Option<&Path>,
+) -> Result<Arc<dyn KeyStore>, NodeError> {
+    // A hub that has made a request has its keys somewhere, and an empty token would only hide that they are missing.
+    let is_new = matches!(data_dir.manifest(), Err(DataDirError::Missing { .. }));
+    if is_new && let Some(keys) = token::initialise(&config.hub.keys, so_pin_file)? {
+        return Ok(keys);
+    }
+    Ok(key_stores::open(config)?)
+}
+
+/// Adds the encryption keys, the log's manifest and any software keys to the recovery file at `path`.
+fn complete_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &Path) -> Result<(), NodeError> {
+    let encryption_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
+    let software_keys = data_dir.software_keys().snapshot(system_clock()())?;
+    recovery::complete(path, &encryption_keys, &data_dir.manifest()?, software_keys.as_ref())
+        .map_err(EnrolError::from)?;
+    Ok(())
 }
 
 pub(super) fn known_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
@@ -146,24 +174,26 @@ fn current_roster(id: &ConsortiumId, bytes: &[u8], now: UnixSeconds) -> Result<A
     Ok(RosterChain::verify_file(id, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
 }
 
-fn requested(answer: &EnrolRequestReport) -> String {
+fn requested(report: &EnrolRequestReport) -> String {
     let mut table = Table::new(2);
-    table.row(["request", &answer.request]);
-    table.row(["digest", &answer.digest]);
-    table.row(["country", &cresset_cli::country::describe(&answer.country)]);
-    table.row(["hub id", &answer.hub]);
-    table.row(["log", &format!("{} ({})", answer.log, answer.log_id)]);
-    table.row(["consortium", &answer.consortium]);
-    let recovery = match &answer.recovery_key {
+    table.row(["request", &report.request]);
+    table.row(["digest", &report.digest]);
+    table.row(["country", &cresset_cli::country::describe(&report.country)]);
+    table.row(["hub id", &report.hub]);
+    table.row(["log", &format!("{} ({})", report.log, report.log_id)]);
+    table.row(["consortium", &report.consortium]);
+
+    let recovery = match &report.recovery_key {
         Some(path) => format!("{path}: take it offline now, in two places; this hub does not need it"),
         None => "unchanged: keep the file of the earlier request".to_owned(),
     };
     table.row(["recovery key", &recovery]);
-    table.row(["its fingerprint", &answer.recovery_key_fingerprint]);
+    table.row(["its fingerprint", &report.recovery_key_fingerprint]);
+
     format!(
         "Enrolment request of {}, valid for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest \
          over a second channel.\nWhen they have signed: `cresset enrol finish --desk HOST:PORT`, or `cresset enrol finish FILE`.\n",
-        answer.domain,
+        report.domain,
         table.render()
     )
 }

@@ -23,10 +23,12 @@ pub(super) fn initialise(
     if so_pin_file.is_none() && !std::io::stdin().is_terminal() {
         return Ok(None);
     }
+
     cresset_token::load_module(&config.module, config.profile.as_deref())?;
     if check_init_token(&config.module, None, label).is_err() {
         return Ok(None);
     }
+
     eprintln!("No token has the label `{label}`: initialising an empty one.");
     let so_source = so_pin_file.map_or(PinSource::Prompt(PromptSource {}), PinSource::file);
     let so_pin = new_pin(&so_source, "the token's security officer (new)")?;

@@ -30,20 +30,27 @@ use crate::storage::{self, CONSOLE, NATIONAL, StorageError};
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
 
-/// Serves until a signal. Returns the configuration to start with again, or `None` to exit.
+/// Serves HTTPS from a read-only view of the hub's database, until a signal arrives.
+///
+/// Returns the configuration to start with again, or `None` to exit.
 pub(super) async fn serve(
     config: &Config,
     keys: Arc<dyn KeyStore>,
     role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
 ) -> Result<Option<Config>, NodeError> {
-    let postgres = storage::selected(&config.hub)?.filter(|_| config.national.listen.is_some());
-    let source =
-        ReplicaViewFactory { config: config.clone(), postgres: postgres.ok_or(StorageError::NoGateway)?, keys };
+    let postgres = storage::selected(&config.hub)?.ok_or(StorageError::NoGateway)?;
+    if config.national.listen.is_none() {
+        return Err(StorageError::NoGateway.into());
+    }
+
+    // Opening waits for the database, so a signal must be able to interrupt it.
+    let factory = ReplicaViewFactory { config: config.clone(), postgres, keys };
     let (view, routes) = tokio::select! {
-        opened = source.open_first() => opened?,
+        opened = factory.open_first() => opened?,
         next = signals.next(config, "localhost") => return Ok(next),
     };
+
     let hub = view.features.context.hub.clone();
     let domain = hub.domain().unwrap_or_default();
     let folder = view.national(config);
@@ -51,22 +58,29 @@ pub(super) async fn serve(
         Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
     let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;
     drop(hub);
+
+    // The routes are replaced whenever the view is reopened, so each request takes them from a channel.
     let (routes, current) = watch::channel(routes);
     let handle = axum_server::Handle::new();
     let mut servers = JoinSet::new();
     tracing::info!(address = %listener.address(), "the gateway process runs");
     servers.spawn_boxed(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
+
     // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
-    if let Some(console) = console.filter(|_| !config.console.is_plain()) {
+    if let Some(console) = console
+        && !config.console.is_plain()
+    {
         let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
         servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
     }
+
     notify("READY=1");
     let next = tokio::select! {
         next = signals.next(config, &domain) => Ok(next),
-        never = source.follow(view, &routes, role) => match never {},
+        never = factory.follow(view, &routes, role) => match never {},
         _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a server task stopped unexpectedly"))),
     };
+
     role.send_replace(ProcessRole::Changing);
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     while servers.join_next().await.is_some() {}
@@ -109,6 +123,8 @@ impl ReplicaViewFactory {
         loop {
             role.send_replace(ProcessRole::Gateway(view.clone()));
             view.follow().await;
+
+            // The roster or the keys have changed. Retry until a new view opens, and then switch to its routes.
             view = loop {
                 match self.open().await {
                     Ok((next, next_routes)) => {

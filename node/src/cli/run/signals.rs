@@ -51,13 +51,14 @@ impl Signals {
 /// help if both use a broken file, such as a half-renewed certificate.
 fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
     let config = Config::load(file)?;
-    let fixed = |Config { hub, .. }: &Config| {
+    let fixed_settings = |Config { hub, .. }: &Config| {
         (hub.data_dir.clone(), hub.fence_dir(), hub.storage.backend, hub.keys.clone(), hub.former_keys.clone())
     };
-    if fixed(&config) != fixed(current) {
+    if fixed_settings(&config) != fixed_settings(current) {
         return Err(NodeError::NeedsRestart);
     }
     preflight::check(&config)?;
+
     let is_api_self_signed = config.national.listen.is_some() && config.national.certificate.is_none();
     let console = &config.console;
     let is_console_self_signed = console.listen.is_some() && !console.is_plain() && console.certificate.is_none();

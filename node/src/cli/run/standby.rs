@@ -11,7 +11,7 @@ use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_hub::config::HubConfig;
 use cresset_hub::datasets;
 use cresset_hub::state::backend::StorageBackend;
-use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::postgres::Postgres;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
@@ -38,14 +38,19 @@ pub(super) async fn wait(
     config: &HubConfig,
     control: &UnixListener,
     role: &watch::Sender<ProcessRole>,
-    occasion: StandbyCause,
+    cause: StandbyCause,
 ) -> Result<StorageBackend, NodeError> {
     let Some(postgres) = storage::selected(config)? else { return Ok(StorageBackend::Embedded) };
+
+    // While this process is a standby, it answers control requests with an error. That ends when this function
+    // returns.
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
-    let mut refusals = Some(refuse_requests(control, role.subscribe(), stop)?);
-    let mut is_verified = occasion == StandbyCause::LostLease;
-    let mut logged = None;
+    let mut refusal_server = Some(refuse_requests(control, role.subscribe(), stop)?);
+
+    // Once the settings are known to work, any database error may be a failover, and is retried.
+    let mut is_verified = cause == StandbyCause::LostLease;
+    let mut last_logged = None;
     loop {
         let attempt = {
             let postgres = postgres.clone();
@@ -58,33 +63,43 @@ pub(super) async fn wait(
                 role.send_replace(ProcessRole::Changing);
                 return Ok(backend);
             }
+
+            // Another process is the writer.
             Ok(None) => None,
             Err(error @ StorageError::Postgres(_)) if is_verified => Some(error.problem()),
             Err(error) if error.is_transient() => Some(error.problem()),
             Err(error) => return Err(error.into()),
         };
         is_verified |= fault.is_none();
-        if logged.as_ref() != Some(&fault) {
-            match &fault {
-                None => {
-                    tracing::info!("standby: another process is the writer");
-                    if let Err(error) = cresset_hub::state::journal::mark_outdated(&config.fence_dir()) {
-                        tracing::warn!(%error, "cannot mark this machine's journal as outdated");
-                    }
-                    for note in datasets::standby_notes() {
-                        tracing::info!(note, "some data is not in the database");
-                    }
-                }
-                Some(error) => tracing::warn!(error = error.to_string(), "standby: the database cannot be used"),
-            }
-            logged = Some(fault.clone());
+
+        if last_logged.as_ref() != Some(&fault) {
+            report_standby_state(config, fault.as_ref());
+            last_logged = Some(fault.clone());
         }
         role.send_replace(ProcessRole::Standby { fault });
-        if let Some(refusals) = refusals.take() {
-            cresset_tasks::spawn(refusals);
+
+        // After the first attempt without the lease, start-up is complete as far as systemd is concerned.
+        if let Some(refusal_server) = refusal_server.take() {
+            cresset_tasks::spawn(refusal_server);
             notify("READY=1");
         }
         tokio::time::sleep(RETRY_PERIOD).await;
+    }
+}
+
+/// Logs why this process is a standby. If another is the writer, also marks this machine's journal as outdated.
+fn report_standby_state(config: &HubConfig, fault: Option<&Problem>) {
+    if let Some(error) = fault {
+        tracing::warn!(error = error.to_string(), "standby: the database cannot be used");
+        return;
+    }
+
+    tracing::info!("standby: another process is the writer");
+    if let Err(error) = cresset_hub::state::journal::mark_outdated(&config.fence_dir()) {
+        tracing::warn!(%error, "cannot mark this machine's journal as outdated");
+    }
+    for note in datasets::standby_notes() {
+        tracing::info!(note, "some data is not in the database");
     }
 }
 
@@ -106,7 +121,9 @@ fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result
         None if !is_verified => {
             let database = storage::for_reading(config)?;
             files::require_same_hub(config, &database)?;
-            database.files().map(|_| files::mark(config)).transpose()?;
+            if database.files().is_some() {
+                files::mark(config)?;
+            }
             Ok(None)
         }
         acquired => Ok(acquired),
