@@ -145,7 +145,7 @@ impl ReplicaView {
         }
         if self.pending.anything.swap(false, Ordering::SeqCst) {
             self.node.services.policy.reload()?;
-            self.node.services.publisher.benign.reload()?;
+            self.node.services.publisher.benign().reload()?;
         }
         Ok(())
     }

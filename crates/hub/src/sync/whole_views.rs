@@ -37,17 +37,17 @@ impl ViewHandler for Publisher {
 
 fn payload_for(service: &Publisher, hub: HubId, request: &ViewRequest) -> Result<Option<Vec<u8>>, PublishError> {
     let ViewRequest { log, index, .. } = *request;
-    if !service.membership.snapshot().may_receive(&hub) || withdrawal::is_withdrawn(&service.store, &log, index)? {
+    if !service.membership().snapshot().may_receive(&hub) || withdrawal::is_withdrawn(service.store(), &log, index)? {
         return Ok(None);
     }
-    if owns(&service.log, service.me, &log) {
+    if owns(service.log(), service.me(), &log) {
         return patches::whole_view(service, hub, &log, index);
     }
 
     // Only the origin decides who else reads its objects.
-    if !owns(&service.log, hub, &log) {
+    if !owns(service.log(), hub, &log) {
         return Ok(None);
     }
-    let Some((uuid, version)) = version_at(&service.store, &log, index)? else { return Ok(None) };
-    Ok(service.catalog.payload_if_readable(&ObjectRef { uuid, version, log, index })?)
+    let Some((uuid, version)) = version_at(service.store(), &log, index)? else { return Ok(None) };
+    Ok(service.catalog().payload_if_readable(&ObjectRef { uuid, version, log, index })?)
 }

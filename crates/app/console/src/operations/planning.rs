@@ -73,7 +73,7 @@ impl ConsoleReleasePlanner {
     /// Returns `None` unless the reader may see every object in full.
     pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
-        let engine = self.documents.publisher.policy.current();
+        let engine = self.documents.publisher.policy().current();
 
         let mut objects = Vec::new();
         let mut second_person = Vec::new();
@@ -166,7 +166,7 @@ impl ConsoleReleasePlanner {
     }
 
     fn asks_about_text(&self, plan: &PendingPlan) -> bool {
-        matches!(self.documents.publisher.unread_text, None | Some(UnreadTextAction::Ask))
+        matches!(self.documents.publisher.unread_text(), None | Some(UnreadTextAction::Ask))
             && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
@@ -177,7 +177,7 @@ impl ConsoleReleasePlanner {
         match source {
             DocumentSource::File(content, mut query) => {
                 // The plan page asks for confirmation, so the import need not hold the list for review.
-                let would_hold = self.documents.publisher.unread_text == Some(UnreadTextAction::Ask);
+                let would_hold = self.documents.publisher.unread_text() == Some(UnreadTextAction::Ask);
                 query.unread_text = if would_hold { Some(UnreadTextAction::Warn) } else { None };
 
                 let (document, notes, layout) =
@@ -262,7 +262,7 @@ impl ConsoleReleasePlanner {
     fn check_two_people(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
         let publisher = &self.documents.publisher;
         let accounts = self.documents.accounts.snapshot();
-        let rule = publisher.policy.second_person;
+        let rule = publisher.policy().second_person;
         if rule == SecondPersonRule::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
             return Ok(());
         }
@@ -310,7 +310,7 @@ impl ConsoleReleasePlanner {
     }
 
     fn hubs(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {
-        let snapshot = self.documents.publisher.membership.snapshot();
+        let snapshot = self.documents.publisher.membership().snapshot();
         let hubs = table.recipients.iter().enumerate().filter_map(|(at, recipient)| {
             let hub = snapshot.roster.hub(&recipient.hub)?;
             let outcomes = outcomes(engine, table, at);

@@ -21,7 +21,7 @@ pub(super) struct PendingPlanReader {
 impl PendingPlanReader {
     /// Returns the pending plans, after dropping those that have expired or contain an object that has since been withdrawn.
     pub(super) fn current(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
-        let now = self.documents.publisher.log.now();
+        let now = self.documents.publisher.log().now();
         for plan in self.pending.all() {
             let mut is_stale = plan.expires() <= now;
             for object in &plan.plan.objects {

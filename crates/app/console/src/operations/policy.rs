@@ -53,18 +53,18 @@ pub(crate) struct PolicyReader {
 
 impl PolicyReader {
     pub(crate) fn in_force(&self) -> Result<PolicyInForce, ServiceError> {
-        let engine = self.publisher.policy.current();
+        let engine = self.publisher.policy().current();
         Ok(PolicyInForce {
             bundles: self.policies.policy()?.bundles.into_iter().map(|text| text.bundle).collect(),
             rules: engine.rules().cloned().collect(),
-            fault: self.publisher.policy.fault().map(|fault| fault.problem().one_line()),
+            fault: self.publisher.policy().fault().map(|fault| fault.problem().one_line()),
             history: self.policies.changes()?.into_iter().rev().collect(),
         })
     }
 
     /// Previews, for each TLP, whether the hub with this domain would receive an indicator.
     pub(crate) fn preview(&self, domain: &str) -> Result<Vec<TlpReleasePreview>, ServiceError> {
-        let snapshot = self.publisher.membership.snapshot();
+        let snapshot = self.publisher.membership().snapshot();
         let hub = snapshot.roster.find(domain).map_err(ServiceError::usage)?.id;
         let mut named = PublishParameters::default();
         named.addressing.to.insert(hub);
@@ -94,7 +94,7 @@ impl PolicyReader {
 
         let outcome = planned.first().and_then(|planned| {
             let plan = &planned.plan;
-            let engine = self.publisher.policy.current();
+            let engine = self.publisher.policy().current();
             let at = plan.audit.recipients.iter().position(|recipient| recipient.hub == *hub)?;
             let unit = u32::try_from(plan.units.iter().position(|unit| unit.kind == UnitKind::Attribute)?).ok()?;
             outcomes(&engine, &plan.audit, at).into_iter().find(|outcome| outcome.units.contains(&unit))

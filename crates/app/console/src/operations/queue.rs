@@ -171,9 +171,9 @@ impl DecisionQueues {
 
         // Received and own review cases share one queue, so asking for either kind returns both.
         if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
-            for (number, case) in review::cases(&publisher.review)? {
+            for (number, case) in review::cases(publisher.review())? {
                 let since = case.since();
-                let due = Some(review::due(&publisher.review, &case));
+                let due = Some(review::due(publisher.review(), &case));
                 let (kind, entry) = match case {
                     review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
                     review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
@@ -252,7 +252,7 @@ impl DecisionQueues {
             None => CLOSED_TITLE.to_owned(),
         };
 
-        let snapshot = self.documents.publisher.membership.snapshot();
+        let snapshot = self.documents.publisher.membership().snapshot();
         let source = match snapshot.roster.hub(&handle.origin) {
             Some(hub) if !grant.is_anonymous() => format!("{} {}", hub.country, hub.domain),
             _ => String::new(),
@@ -310,7 +310,7 @@ impl DecisionQueues {
     }
 
     fn terms(&self, case: &LocalReviewCase) -> ReleaseOptions {
-        let snapshot = self.documents.publisher.membership.snapshot();
+        let snapshot = self.documents.publisher.membership().snapshot();
         let addressing = &case.order.addressing;
         ReleaseOptions {
             to: addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),

@@ -33,7 +33,7 @@ pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_
     // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
     let user = user_number(&viewer.account.id);
     let needs_two_people = !plan.second_person.is_empty();
-    let needs_sign_in = needs_two_people && !context.publisher.policy.second_person.counts(viewer.method);
+    let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.counts(viewer.method);
     let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
     let may_decide = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
 

@@ -125,7 +125,7 @@ impl ImportedText {
             format: Some("list".to_owned()),
             title: Some("Pasted text".to_owned()),
             // The plan page asks for confirmation, so the import need not hold the list for review.
-            unread_text: (publisher.unread_text == Some(UnreadTextAction::Ask)).then_some(UnreadTextAction::Warn),
+            unread_text: (publisher.unread_text() == Some(UnreadTextAction::Ask)).then_some(UnreadTextAction::Warn),
             ..PublishQuery::default()
         };
         let (document, notes, layout) = publisher.import_with_layout(text.into_bytes(), &mut query).await?;

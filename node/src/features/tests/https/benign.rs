@@ -101,10 +101,10 @@ async fn entries_and_lists_survive_a_restart_and_a_bad_order_changes_nothing() {
         let order = BenignRequest { order, values, reason: "another".into(), expires_in_s: None };
         assert!(node.node.control.benign.change(OPERATOR, order).is_err(), "{value}");
     }
-    let generation = node.node.services.publisher.benign.guard().generation();
+    let generation = node.node.services.publisher.benign().guard().generation();
 
     let node = node.restart().await;
-    let benign = &node.node.services.publisher.benign;
+    let benign = node.node.services.publisher.benign();
     let entries = benign.entries();
     let facts = Vec::from_iter(entries.iter().map(|it| (it.kind, it.value.as_str(), it.reason.as_str())));
     assert_eq!(
