@@ -108,8 +108,14 @@ fn reveal_overrides(html: String) -> String {
     let mut escaped = String::with_capacity(html.len());
     // Escaped text has no `<`, so each part but the first begins with the name of a tag.
     for part in html.split_inclusive('<') {
-        let is_form_field = part.starts_with("textarea") || part.starts_with("input");
+        let is_input = part.starts_with("input");
+        let mut is_form_field = is_input || part.starts_with("textarea");
         for character in part.chars() {
+            // An input has no content, so the text after its tag is ordinary, such as a checkbox's label.
+            if is_input && character == '>' {
+                is_form_field = false;
+            }
+
             if is_override(character) && !is_form_field {
                 escaped.extend(character.escape_unicode());
             } else {
@@ -128,5 +134,8 @@ mod tests {
     fn direction_overrides_are_spelled_out_except_in_fields() {
         let html = "<p>a\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>".to_owned();
         assert_eq!(reveal_overrides(html), "<p>a\\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>");
+
+        let html = "<input value=\"\u{202e}\"> a\u{202e}gpj.exe".to_owned();
+        assert_eq!(reveal_overrides(html), "<input value=\"\u{202e}\"> a\\u{202e}gpj.exe");
     }
 }
