@@ -63,40 +63,17 @@ pub fn only_reads(operation: &Operation) -> bool {
     operation.extensions.as_ref().is_some_and(|marks| marks.get(ONLY_READS) == Some(&Value::Bool(true)))
 }
 
+/// Adds what all routes have in common: operation ids, error responses and the ways to authenticate.
 fn complete(mut document: OpenApi) -> OpenApi {
     let mut components = document.components.take().unwrap_or_default();
     components.schemas.insert(ErrorBody::name().into_owned(), ErrorBody::schema());
+
     for (path, mut item) in std::mem::take(&mut document.paths.paths) {
         let path = described_path(&path);
-        if let (Some(get), Some(post)) = (&item.get, &mut item.post)
-            && (&get.operation_id, &get.summary) == (&post.operation_id, &post.summary)
-        {
-            // A `POST` that shares its handler with `GET` is a read-only query.
-            post.extensions.get_or_insert_default().insert(ONLY_READS.to_owned(), true.into());
-        }
-        let methods = [
-            ("get", &mut item.get),
-            ("post", &mut item.post),
-            ("put", &mut item.put),
-            ("patch", &mut item.patch),
-            ("delete", &mut item.delete),
-            ("options", &mut item.options),
-        ];
-        for (method, operation) in methods {
-            let Some(operation) = operation else { continue };
-            operation.operation_id = Some(operation_id(method, &path));
-            if method == "get" {
-                move_body_to_query(operation, &components);
-            }
-            // A `default` response already describes the common errors, in the protocol's own format.
-            let responses = &mut operation.responses.responses;
-            let has_own_format = responses.contains_key("default");
-            for (status, text) in COMMON_ERRORS.into_iter().filter(|_| !has_own_format) {
-                responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
-            }
-        }
+        complete_operations(&mut item, &path, &components);
         document.paths.paths.insert(path, item);
     }
+
     let schemes = security_schemes();
     document.security = Some(schemes.iter().map(|(name, _)| SecurityRequirement::new(*name, [""; 0])).collect());
     components.add_security_schemes_from_iter(schemes);
@@ -104,10 +81,47 @@ fn complete(mut document: OpenApi) -> OpenApi {
     document
 }
 
+/// Gives each operation of a path its id and the common error responses.
+fn complete_operations(item: &mut PathItem, path: &str, components: &Components) {
+    // A `POST` that shares its handler with `GET` is a read-only query.
+    if let Some(get) = &item.get
+        && let Some(post) = &mut item.post
+        && get.operation_id == post.operation_id
+        && get.summary == post.summary
+    {
+        post.extensions.get_or_insert_default().insert(ONLY_READS.to_owned(), true.into());
+    }
+
+    let methods = [
+        ("get", &mut item.get),
+        ("post", &mut item.post),
+        ("put", &mut item.put),
+        ("patch", &mut item.patch),
+        ("delete", &mut item.delete),
+        ("options", &mut item.options),
+    ];
+    for (method, operation) in methods {
+        let Some(operation) = operation else { continue };
+        operation.operation_id = Some(operation_id(method, path));
+        if method == "get" {
+            move_body_to_query(operation, components);
+        }
+
+        // A `default` response already describes the common errors, in the protocol's own format.
+        let responses = &mut operation.responses.responses;
+        if !responses.contains_key("default") {
+            for (status, text) in COMMON_ERRORS {
+                responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
+            }
+        }
+    }
+}
+
 /// Describes the fields of a `POST` body as query parameters of the matching `GET`.
 fn move_body_to_query(operation: &mut Operation, components: &Components) {
     let Some(RefOr::T(body)) = operation.request_body.take() else { return };
     let Some(Schema::Object(fields)) = schema_of(&body, components) else { return };
+
     let parameter = |(name, field): (&String, &RefOr<Schema>)| -> RefOr<Parameter> {
         let description = match field {
             RefOr::T(Schema::Object(object)) => object.description.clone(),

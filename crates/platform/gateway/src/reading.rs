@@ -19,6 +19,7 @@ pub async fn read_as<T: Send + 'static>(
 ) -> Result<T, HttpError> {
     let caller: Option<Caller> = caller.into();
     let permit = access.permit_in(output.lane()).await.map_err(|error| HttpError::internal(&error))?;
+
     let request = Arc::new(());
     let access = access.clone();
     let waiting = Arc::downgrade(&request);

@@ -36,18 +36,25 @@ pub fn describe(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
 pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn HubFeature>]) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
+
     let (public, public_descriptions): (Vec<Router>, Vec<OpenApi>) =
         gateways.iter().map(|gateway| gateway.clone().public_routes().split_for_parts()).unzip();
     let (protected, descriptions): (Vec<Router>, Vec<OpenApi>) =
         gateways.iter().map(|gateway| gateway.clone().routes().split_for_parts()).unzip();
+
+    // The OpenAPI description decides which routes a restricted key or account may call.
     let description = describe(descriptions.into_iter().chain(public_descriptions));
     let scopes = RouteScopes::of(&description);
     let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
+
+    // Public routes are limited by the client's address.
     let anonymous = public
         .into_iter()
         .fold(Router::new(), Router::merge)
         .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
         .layer(from_fn_with_state(errors.clone(), render_errors));
+
+    // Everything else needs an account, even a route that does not exist.
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
     let authenticated = protected
         .into_iter()
@@ -57,6 +64,8 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
+
+    // A layer wraps all that stands before it, so a request passes through the layers from the bottom up.
     let is_compressible = DefaultPredicate::new().and(has_no_ranges);
     Router::from(routes::public())
         .with_state(access.clone())

@@ -40,11 +40,12 @@ impl GatewayContext {
     /// Creates the context from a running hub's services.
     pub fn new(hub: &cresset_hub::startup::HubServices, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
         let sources = hub.publisher.detectors.sources.clone();
-        let known = Arc::downgrade(&accounts);
-        let none = Arc::<[String]>::default();
+        let weak_accounts = Arc::downgrade(&accounts);
+        let no_names = Arc::<[String]>::default();
         hub.publisher.benign.follow_constituents(move || {
-            known.upgrade().map_or_else(|| none.clone(), |accounts| accounts.snapshot().own_names())
+            weak_accounts.upgrade().map_or_else(|| no_names.clone(), |accounts| accounts.snapshot().own_names())
         });
+
         let access = AccessService::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);
         Self {
             hub: HubInfo::new(&hub.log),

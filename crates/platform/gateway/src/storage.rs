@@ -156,11 +156,18 @@ impl DocumentQueue {
 
     /// All entries, oldest first.
     pub fn entries(&self) -> Result<Vec<(QueueNumber, Vec<u8>)>, StoreError> {
-        let own = |(number, stored): (QueueNumber, Vec<u8>)| {
-            let is_same_kind = (stored.first() == Some(&NAMED)) != self.prefix.is_empty();
-            Some((number, stored.strip_prefix(self.prefix.as_slice()).filter(|_| is_same_kind)?.to_vec()))
-        };
-        Ok(self.store.queues.list(self.queue, usize::MAX)?.into_iter().filter_map(own).collect())
+        let is_named_queue = !self.prefix.is_empty();
+        let mut entries = Vec::new();
+        for (number, stored) in self.store.queues.list(self.queue, usize::MAX)? {
+            // The empty prefix of the MISP contributions would match the entries of named queues too.
+            let is_named_entry = stored.first() == Some(&NAMED);
+            if is_named_entry == is_named_queue
+                && let Some(entry) = stored.strip_prefix(self.prefix.as_slice())
+            {
+                entries.push((number, entry.to_vec()));
+            }
+        }
+        Ok(entries)
     }
 
     /// The document of an entry; `None` if it has none, or if its key is destroyed or lost.

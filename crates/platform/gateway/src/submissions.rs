@@ -119,26 +119,37 @@ impl SubmissionQueue {
     }
 
     /// Stores a document durably, in place of one that the organisation submitted for the same version.
-    pub fn submit(&self, by: &Account, new: NewSubmission, document: Vec<u8>) -> Result<QueueNumber, ServiceError> {
-        let mut new = Submission {
+    pub fn submit(&self, author: &Account, new: NewSubmission, document: Vec<u8>) -> Result<QueueNumber, ServiceError> {
+        let mut submission = Submission {
             media_type: new.media_type.to_owned(),
             object: new.object,
             version: new.version,
             title: new.title.chars().take(TITLE_CHARS_MAX).collect(),
-            organisation: by.organisation.uuid,
-            account: by.id,
+            organisation: author.organisation.uuid,
+            account: author.id,
             bytes: document.len() as u64,
             since: self.hub.now(),
             is_contested: false,
         };
-        new.is_contested = self.is_contested(&new, &document);
+        submission.is_contested = self.is_contested(&submission, &document);
+
         self.with_index(|index| {
-            let key = |one: &Submission| (one.object, one.version, one.organisation);
-            let (replaced, others): (Vec<_>, Vec<_>) = index.iter().partition(|(_, one)| key(one) == key(&new));
-            check_quota(others.into_iter().map(|(_, one)| one), &new)?;
-            let replaced: Vec<QueueNumber> = replaced.into_iter().map(|(number, _)| *number).collect();
-            let number = self.stored.push(codec::encode(&new), document)?;
-            index.insert(number, new);
+            // The submissions that this one replaces do not count against the quota.
+            let key = |entry: &Submission| (entry.object, entry.version, entry.organisation);
+            let mut replaced = Vec::new();
+            let mut others = Vec::new();
+            for (number, entry) in index.iter() {
+                if key(entry) == key(&submission) {
+                    replaced.push(*number);
+                } else {
+                    others.push(entry);
+                }
+            }
+            check_quota(others.into_iter(), &submission)?;
+
+            // Store the new document first, so that a failure cannot lose both.
+            let number = self.stored.push(codec::encode(&submission), document)?;
+            index.insert(number, submission);
             if !replaced.is_empty() {
                 self.stored.remove(&replaced)?;
                 index.retain(|number, _| !replaced.contains(number));
@@ -227,17 +238,20 @@ impl SubmissionQueue {
         if !query.dry_run {
             cresset_tasks::block_in_place(|| self.claim(number, &submission, &document))?;
         }
+
         let is_stix = self.publisher.stores_unreleased(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
-        let answer = self.publisher.publish(operator, [plan, document].concat(), query).await?;
+        let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
+
         // STIX is stored even if no other hub receives it. Keep it queued, so that the operator can add a label or recipients.
         let is_unreleased =
             |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
-        if answer.hold.is_none() && answer.objects.iter().all(is_unreleased) {
-            return Ok((answer, None));
+        if response.hold.is_none() && response.objects.iter().all(is_unreleased) {
+            return Ok((response, None));
         }
+
         cresset_tasks::block_in_place(|| self.remove(number))?;
-        Ok((answer, Some(submission.object)))
+        Ok((response, Some(submission.object)))
     }
 
     fn claim(&self, number: QueueNumber, submission: &Submission, document: &[u8]) -> Result<(), ServiceError> {
@@ -293,22 +307,32 @@ impl GatewayData for SubmissionQueue {
         &[Dataset::Submissions]
     }
 
+    /// Shows `visit` each submission that contains a data subject's value, and erases the value if `visit` says so.
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        for (number, one) in self.waiting()? {
+        for (number, submission) in self.waiting()? {
             let document = self.stored.document(number)?.filter(|document| needle.is_in_document(document));
-            let is_in_title = needle.is_in(&one.title);
+            let is_in_title = needle.is_in(&submission.title);
             if document.is_none() && !is_in_title {
                 continue;
             }
-            let document = document.filter(|_| !is_in_title);
-            let rest = document.and_then(|document| rest_of(&self.publisher, Some(&one.media_type), &document, needle));
-            if !visit(SubjectDataItem::new("contribution", number.0, Some(&one.object)).keeping_rest(rest.is_some()))? {
+
+            // If the title has the value, no part of the submission is kept.
+            let rest = match document {
+                Some(document) if !is_in_title => {
+                    rest_of(&self.publisher, Some(&submission.media_type), &document, needle)
+                }
+                _ => None,
+            };
+            let item = SubjectDataItem::new("contribution", number.0, Some(&submission.object));
+            let must_erase = visit(item.keeping_rest(rest.is_some()))?;
+            if !must_erase {
                 continue;
             }
+
             if let Some(rest) = rest {
                 // Requeue the redacted document under a new number, so that an operator publishes exactly what they reviewed.
-                let kept = Submission { bytes: rest.len() as u64, ..one };
-                self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&kept), rest)?, kept)))?;
+                let redacted = Submission { bytes: rest.len() as u64, ..submission };
+                self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&redacted), rest)?, redacted)))?;
             }
             self.remove(number)?;
         }

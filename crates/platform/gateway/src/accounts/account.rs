@@ -155,11 +155,17 @@ impl Account {
     }
 
     /// An account without credentials or permissions.
-    pub(super) fn new(id: AccountId, name: &str, of: Organisation, kind: ClientKind, created: UnixSeconds) -> Self {
+    pub(super) fn new(
+        id: AccountId,
+        name: &str,
+        organisation: Organisation,
+        kind: ClientKind,
+        created: UnixSeconds,
+    ) -> Self {
         Self {
             id,
             name: name.to_owned(),
-            organisation: of,
+            organisation,
             kind,
             cleared: false,
             need_to_know: false,
@@ -219,17 +225,23 @@ impl Account {
             // The same for all accounts of one organisation and kind.
             assets: _,
         } = self;
-        let theirs = &other.organisation;
-        (uuid, sector, public_body, kind) == (&theirs.uuid, &theirs.sector, &theirs.public_body, &other.kind)
-            && *cleared <= other.cleared
-            && *need_to_know <= other.need_to_know
-            && *publishes <= other.publishes
+
+        let is_same_organisation = *uuid == other.organisation.uuid
+            && *sector == other.organisation.sector
+            && *public_body == other.organisation.public_body;
+        let is_same_kind = *kind == other.kind && *officer == other.officer;
+
+        // For booleans, `a <= b` means that `a` implies `b`.
+        let reads_no_more =
+            *cleared <= other.cleared && *need_to_know <= other.need_to_know && groups.is_subset(&other.groups);
+        let does_no_more = *publishes <= other.publishes
             && *contributes <= other.may_write()
             && *administers <= other.administers
-            && *assistant >= other.assistant
-            && *officer == other.officer
-            && self.handles_alerts() <= other.handles_alerts()
-            && groups.is_subset(&other.groups)
+            && self.handles_alerts() <= other.handles_alerts();
+        // Being an assistant takes rights away, so this comparison is reversed.
+        let is_as_restricted = *assistant >= other.assistant;
+
+        is_same_organisation && is_same_kind && reads_no_more && does_no_more && is_as_restricted
     }
 
     /// A request to withdraw an object in this account's name.

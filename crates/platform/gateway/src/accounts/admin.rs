@@ -44,6 +44,8 @@ impl AccountAdmin {
     pub fn apply(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
         let accounts = &self.accounts;
         let now = self.hub.now();
+        check_requested_rights(&request)?;
+
         let (action, account, key) = match request {
             AccountRequest::Add {
                 name,
@@ -62,37 +64,11 @@ impl AccountAdmin {
                 read_only,
                 days,
             } => {
-                if administers && kind != AccountKind::Constituent {
-                    return Err(AccountError::invalid(
-                        "only constituents can have an administrator: operators manage the accounts of the hub's own organisation",
-                    ));
-                }
-                let has_rights = publishes || contributes || cleared || need_to_know || !groups.is_empty();
                 let officer = kind == AccountKind::Officer;
-                if officer && (has_rights || read_only) {
-                    return Err(AccountError::invalid(
-                        "an officer only fetches and posts proposals: give the account no other rights, and no read-only key",
-                    ));
-                }
-                if kind == AccountKind::Auditor && has_rights {
-                    return Err(AccountError::invalid(
-                        "an auditor reads the access log and no content: give the account no other rights",
-                    ));
-                }
-                if publishes && kind == AccountKind::Constituent {
-                    return Err(AccountError::ConstituentPublishes);
-                }
-                let is_system = matches!(kind, AccountKind::Organisation | AccountKind::Constituent);
-                if assistant && (!is_system || cleared || publishes || contributes || administers || alerts) {
-                    return Err(AccountError::invalid(
-                        "an assistant only reads: give it the kind `organisation` or `constituent`, and no other permissions",
-                    ));
-                }
-                if alerts {
-                    check_alert_role(client_kind(kind))?;
-                }
-                let (key, entry) = key_until(now, end_within(now, days, key_days_max(officer))?, scope(read_only))?;
+                let expires = end_within(now, days, key_days_max(officer))?;
+                let (key, entry) = key_until(now, expires, scope(read_only))?;
                 let organisation = organisation_of(organisation, kind, &accounts.snapshot())?;
+
                 let account = Account {
                     cleared,
                     need_to_know,
@@ -111,10 +87,13 @@ impl AccountAdmin {
                 ("added", accounts.add(account)?, Some(key))
             }
             AccountRequest::Key { account, days, at_once, read_only } => {
-                let officer = accounts.snapshot().get(&account_id(&account)?).is_some_and(|account| account.officer);
-                let (key, entry) = key_until(now, end_within(now, days, key_days_max(officer))?, scope(read_only))?;
-                let change = |account: &mut Account| replace_keys(account, entry, now, at_once);
-                ("given a new key", accounts.change(&account_id(&account)?, change)?, Some(key))
+                let id = account_id(&account)?;
+                let officer = accounts.snapshot().get(&id).is_some_and(|account| account.officer);
+                let expires = end_within(now, days, key_days_max(officer))?;
+                let (key, entry) = key_until(now, expires, scope(read_only))?;
+
+                let changed = accounts.change(&id, |account| replace_keys(account, entry, now, at_once))?;
+                ("given a new key", changed, Some(key))
             }
             AccountRequest::Grant { account, role: AccountRole::Alerts } => {
                 ("given the alert role", self.set_alert_role(&account, true)?, None)
@@ -136,6 +115,7 @@ impl AccountAdmin {
             }
             AccountRequest::Remove { account } => ("removed", accounts.remove(&account_id(&account)?)?, None),
         };
+
         tracing::info!(account = %account.id, uid, "an account was {action}");
         let accounts = vec![summary(&account, &self.hub.membership())];
         Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
@@ -155,6 +135,59 @@ impl AccountAdmin {
         };
         names.iter().map(find).collect()
     }
+}
+
+/// Refuses a request to add an account with rights that its kind may not have. All other requests pass.
+fn check_requested_rights(request: &AccountRequest) -> Result<()> {
+    let AccountRequest::Add {
+        kind,
+        cleared,
+        need_to_know,
+        ref groups,
+        publishes,
+        contributes,
+        administers,
+        alerts,
+        assistant,
+        read_only,
+        ..
+    } = *request
+    else {
+        return Ok(());
+    };
+
+    if administers && kind != AccountKind::Constituent {
+        return Err(AccountError::invalid(
+            "only constituents can have an administrator: operators manage the accounts of the hub's own organisation",
+        ));
+    }
+
+    let has_content_rights = publishes || contributes || cleared || need_to_know || !groups.is_empty();
+    if kind == AccountKind::Officer && (has_content_rights || read_only) {
+        return Err(AccountError::invalid(
+            "an officer only fetches and posts proposals: give the account no other rights, and no read-only key",
+        ));
+    }
+    if kind == AccountKind::Auditor && has_content_rights {
+        return Err(AccountError::invalid(
+            "an auditor reads the access log and no content: give the account no other rights",
+        ));
+    }
+    if publishes && kind == AccountKind::Constituent {
+        return Err(AccountError::ConstituentPublishes);
+    }
+
+    let is_system = matches!(kind, AccountKind::Organisation | AccountKind::Constituent);
+    if assistant && (!is_system || cleared || publishes || contributes || administers || alerts) {
+        return Err(AccountError::invalid(
+            "an assistant only reads: give it the kind `organisation` or `constituent`, and no other permissions",
+        ));
+    }
+
+    if alerts {
+        check_alert_role(client_kind(kind))?;
+    }
+    Ok(())
 }
 
 fn check_alert_role(kind: ClientKind) -> Result<()> {
@@ -266,8 +299,14 @@ pub(super) fn account_kind(account: &Account) -> AccountKind {
     }
 }
 
+/// Describes an account for API responses, without its credentials.
 pub(super) fn summary(account: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
-    let group = |id: &GroupId| snapshot.groups.get(id).map_or_else(|| id.to_string(), |group| group.name.clone());
+    // A group that the hub has left has no name here, so it is shown by id.
+    let group_name = |id: &GroupId| match snapshot.groups.get(id) {
+        Some(group) => group.name.clone(),
+        None => id.to_string(),
+    };
+
     let organisation = &account.organisation;
     AccountSummary {
         id: account.id.to_string(),
@@ -281,7 +320,7 @@ pub(super) fn summary(account: &Account, snapshot: &MembershipSnapshot) -> Accou
         },
         cleared: account.cleared,
         need_to_know: account.need_to_know,
-        groups: account.groups.iter().map(group).collect(),
+        groups: account.groups.iter().map(group_name).collect(),
         keys_end: account.keys.iter().map(|key| key.expires.0).collect(),
         certificate: account.certificate.is_some(),
         publishes: account.publishes,

@@ -73,13 +73,14 @@ impl AccountAdmin {
 }
 
 /// Applies a change. An organisation without assets sees all victim data, so only [`AssetChange::Clear`] may empty the set.
-fn changed(old: Option<&Assets>, order: AssetChange, given: BTreeSet<Asset>) -> Result<Assets, AccountError> {
-    let kept = old.into_iter().flat_map(Assets::entries).cloned();
-    let assets: Assets = match order {
+fn changed(old: Option<&Assets>, change: AssetChange, given: BTreeSet<Asset>) -> Result<Assets, AccountError> {
+    let existing = old.map(Assets::entries).unwrap_or_default().iter().cloned();
+
+    let assets: Assets = match change {
         AssetChange::Clear if given.is_empty() => return Ok(Assets::default()),
         AssetChange::Clear => return Err(AccountError::invalid("a request to clear the assets must not list any")),
         _ if given.is_empty() => return Err(AccountError::invalid("no network, domain or product is given")),
-        AssetChange::Add => kept.chain(given).collect(),
+        AssetChange::Add => existing.chain(given).collect(),
         AssetChange::Replace => given.into_iter().collect(),
         AssetChange::Remove => {
             if let Some(unknown) = given.iter().find(|asset| !old.is_some_and(|old| old.has(asset))) {
@@ -88,9 +89,10 @@ fn changed(old: Option<&Assets>, order: AssetChange, given: BTreeSet<Asset>) -> 
                     "the {kind} `{unknown}` is not registered: name an entry as it is listed"
                 )));
             }
-            kept.filter(|asset| !given.contains(asset)).collect()
+            existing.filter(|asset| !given.contains(asset)).collect()
         }
     };
+
     if assets.is_empty() {
         return Err(AccountError::invalid(
             "without assets the organisation would see every victim: if you want that, use --clear",

@@ -92,10 +92,11 @@ impl AccountAdmin {
         let query = AccountQuery { search, kind: Some(AccountKind::Constituent), ..AccountQuery::default() };
         let snapshot = self.hub.membership();
         let mut organisations = BTreeSet::new();
+
         let mut table = COLUMNS.map(|(_, heading)| heading).join(",") + "\n";
         for account in self.matching(&query) {
             let is_first = organisations.insert(account.organisation.uuid);
-            let assets = AssetLists::of(account.assets.as_deref().filter(|_| is_first));
+            let assets = if is_first { AssetLists::of(account.assets.as_deref()) } else { AssetLists::default() };
             let account = summary(&account, &snapshot);
             table.push_str(&COLUMNS.map(|(column, _)| quote(&column.cell(&account, &assets))).join(","));
             table.push('\n');

@@ -51,6 +51,7 @@ impl AccountAdmin {
                 "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
             )));
         }
+
         let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
         let organisation = administrator.organisation.clone();
         let account = Account {
@@ -60,16 +61,20 @@ impl AccountAdmin {
             contributes: request.contributes,
             ..Account::new(AccountId::generate()?, &request.name, organisation, administrator.kind, now)
         };
+
         // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.
-        if account.groups.len() != request.groups.iter().collect::<BTreeSet<_>>().len()
-            || !account.is_within(administrator)
-        {
+        let requested_groups: BTreeSet<_> = request.groups.iter().collect();
+        let has_unknown_group = account.groups.len() != requested_groups.len();
+        if has_unknown_group || !account.is_within(administrator) {
             return Err(AccountError::invalid("an account cannot get more rights than yours: ask the hub's operators"));
         }
+
         let account = self.accounts.add(account)?;
         Ok(self.logged(administrator, &account, "added", Some(key.reveal().to_owned())))
     }
 
+    /// Gives an account of the administrator's organisation a new key. The administrator learns the key, so the
+    /// account must have no rights beyond the administrator's.
     pub(crate) fn rekey_colleague(
         &self,
         administrator: &Account,
@@ -82,12 +87,14 @@ impl AccountAdmin {
                 "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
             ));
         }
+
         // Otherwise a leaked key that is about to expire could create a two-year key and revoke the owner's.
         if colleague.administers {
             return Err(AccountError::invalid(
                 "this account is an administrator: only the hub's operators can give it a key",
             ));
         }
+
         let now = self.hub.now();
         let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
         let changed =

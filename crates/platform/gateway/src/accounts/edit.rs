@@ -41,14 +41,17 @@ impl AccountTransaction {
         &self.index
     }
 
+    /// Validates an account, and adds it or replaces the one with the same id.
     pub(super) fn put(&mut self, account: Account) -> Result<(), AccountError> {
         check(&account)?;
         if let Some(credential) = self.index.taken_credential(&account) {
             return Err(AccountError::invalid(format!("another account has this {credential}")));
         }
+
         match self.index.get(&account.id) {
             Some(old) if **old == account => return Ok(()),
             Some(old) => {
+                // Personal data that is replaced must be erased from the files too.
                 let is_replaced = |old: &Option<String>, new: &Option<String>| old.is_some() && old != new;
                 self.changed.erases |= old.name != account.name
                     || is_replaced(&old.email, &account.email)
@@ -59,6 +62,7 @@ impl AccountTransaction {
             }
             None => {}
         }
+
         self.changed.accounts.insert(account.id);
         self.index.insert(account);
         Ok(())

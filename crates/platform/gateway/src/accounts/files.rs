@@ -72,14 +72,21 @@ impl AccountFiles {
             self.base = None;
             return Ok(Arc::default());
         };
+
         let digest = digest_of(&all);
         let index = match self.base.take().filter(|base| base.digest == digest) {
             Some(base) => base.index,
             None => self.applied(ALL, self.decode(ALL, &all)?, AccountIndex::default())?,
         };
         self.base = Some(AccountFileSnapshot { digest, bytes: all.len(), index: index.clone() });
-        let changes = changes.map(|bytes| self.decode(CHANGES, &bytes)).transpose()?;
-        let Some(changes) = changes.filter(|changes| changes.base == digest) else { return Ok(index) };
+
+        let Some(changes) = changes else { return Ok(index) };
+        let changes = self.decode(CHANGES, &changes)?;
+        if changes.base != digest {
+            // These changes belong to another snapshot.
+            return Ok(index);
+        }
+
         self.changed.accounts.extend(changes.accounts.iter().map(|account| account.id));
         self.changed.organisations.extend(changes.assets.iter().map(|(organisation, _)| *organisation));
         self.applied(CHANGES, changes, AccountIndex::clone(&index))
@@ -90,8 +97,11 @@ impl AccountFiles {
         changed.accounts.extend(&self.changed.accounts);
         changed.organisations.extend(&self.changed.organisations);
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
+
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
-        if let Some(base) = self.base.take().filter(|_| is_few) {
+        if let Some(base) = self.base.take()
+            && is_few
+        {
             let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
             let mut records = AccountFile::of(index, accounts, changed.organisations.iter());
             records.base = base.digest.to_vec();
@@ -99,10 +109,12 @@ impl AccountFiles {
             // Limit the combined size, so that the full snapshot that a removal requires always fits.
             if base.bytes + bytes.len() <= FILE_BYTES_MAX {
                 self.folder.write(CHANGES, &bytes)?;
-                (self.base, self.changed) = (Some(base), changed);
+                self.base = Some(base);
+                self.changed = changed;
                 return Ok(());
             }
         }
+
         self.write_all(index)
     }
 
@@ -115,11 +127,13 @@ impl AccountFiles {
                 FILE_BYTES_MAX >> 20
             )));
         }
+
         self.folder.write(ALL, &bytes)?;
         // Empty the file instead of deleting it, because a running backup may already have listed it.
         if self.folder.has(CHANGES)? {
             self.folder.write(CHANGES, &codec::encode(&AccountFile::default()))?;
         }
+
         self.base = Some(AccountFileSnapshot { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
         self.changed = AccountChangeSet::default();
         Ok(())

@@ -105,7 +105,8 @@ impl AccountIndex {
         let id = account.id;
         let organisation = account.organisation.uuid;
         self.unlink(&id);
-        account.assets = self.assets.get(&organisation).filter(|_| account.is_constituent()).cloned();
+        account.assets = if account.is_constituent() { self.assets.get(&organisation).cloned() } else { None };
+
         self.by_key.extend(account.keys.iter().map(|key| (key.digest, id)));
         self.by_certificate.extend(account.certificate.map(|key| (key, id)));
         self.by_subject.extend(account.subject.clone().map(|subject| (subject, id)));
@@ -159,6 +160,7 @@ impl AccountIndex {
         if let Some(subject) = &account.subject {
             self.by_subject.remove(subject);
         }
+
         let colleagues = self.by_organisation.entry(account.organisation.uuid).or_default();
         colleagues.remove(id);
         if colleagues.is_empty() {

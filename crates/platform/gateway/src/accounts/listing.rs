@@ -53,6 +53,7 @@ impl AccountAdmin {
                 && deadline.is_none_or(ends_by)
                 && search.as_ref().is_none_or(|(text, value)| has(account, text, value))
         };
+
         let mut matches: Vec<Arc<Account>> = self.accounts.snapshot().all().filter(is_match).cloned().collect();
         if *query != AccountQuery::default() {
             matches

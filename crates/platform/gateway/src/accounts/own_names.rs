@@ -14,6 +14,7 @@ pub(super) fn of<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String>
     for account in accounts {
         by_organisation.entry(account.organisation.uuid.0).or_default().push(account);
     }
+
     let mut names: BTreeSet<&str> = BTreeSet::new();
     for accounts in by_organisation.values().filter(|accounts| accounts.iter().any(|account| account.is_enabled())) {
         let oldest = accounts.iter().min_by_key(|account| (account.created.0, !account.administers));
@@ -23,6 +24,7 @@ pub(super) fn of<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String>
         let assets = accounts.iter().copied().find_map(|account| account.assets.as_deref());
         names.extend(assets.into_iter().flat_map(|assets| assets.domains()));
     }
+
     names.into_iter().filter(|name| name.contains('.')).map(str::to_owned).collect()
 }
 

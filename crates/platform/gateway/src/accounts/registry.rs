@@ -37,11 +37,14 @@ impl Accounts {
         let files = RevocationFiles { accounts: folder.into(), local: local.into() };
         let accounts = Self::open(files.accounts.clone())?;
         let mut revocations = files.read()?;
+
+        // Find the accounts that differ from what the revocations allow. `allowed` is `None` for a removed one.
         let stored = accounts.snapshot();
         let mut revived = Vec::new();
         for account in stored.all() {
             let allowed = revocations.applied_to(Account::clone(account));
             if let Some(allowed) = &allowed {
+                // Add disabled accounts that the list does not have yet.
                 revocations.record(allowed, Some(allowed));
             }
             if allowed.as_ref() != Some(&**account) {
@@ -51,15 +54,21 @@ impl Accounts {
         if let Err(error) = files.write(&revocations) {
             tracing::warn!(%error, "cannot update the list of revoked accounts");
         }
+
         if !revived.is_empty() {
             tracing::warn!("a restore brought back accounts or keys that were revoked; they are revoked again");
-            accounts.write(|edit| {
-                revived.into_iter().try_for_each(|(id, allowed)| match allowed {
-                    Some(account) => edit.put(account),
-                    None => edit.remove(&id).map(drop),
-                })
+            accounts.write(|transaction| {
+                for (id, allowed) in revived {
+                    if let Some(account) = allowed {
+                        transaction.put(account)?;
+                    } else {
+                        transaction.remove(&id)?;
+                    }
+                }
+                Ok(())
             })?;
         }
+
         Ok(Self { revocations: Some(files), ..accounts })
     }
 
@@ -102,6 +111,7 @@ impl Accounts {
         if changed.count() == 0 {
             return Ok(outcome);
         }
+
         if let Some(lists) = &self.revocations {
             let mut revocations = lists.read()?;
             for old in changed.accounts.iter().filter_map(|id| before.get(id)) {
@@ -109,6 +119,7 @@ impl Accounts {
             }
             lists.write(&revocations)?;
         }
+
         let after = after.finish();
         files.write(&after, changed)?;
         self.publish(after);

@@ -54,17 +54,21 @@ impl AccountRevocationList {
             None => entry = AccountRevocation { removed: true, ..AccountRevocation::default() },
             Some(after) => {
                 if entry.disabled != after.disabled {
-                    (entry.changes, entry.disabled) = (entry.changes.saturating_add(1), after.disabled);
+                    entry.changes = entry.changes.saturating_add(1);
+                    entry.disabled = after.disabled;
                 }
+
+                // A key is revoked if it was removed, or if it now expires earlier.
                 for key in &before.keys {
-                    let kept = after.keys.iter().find(|kept| kept.digest == key.digest);
-                    let end = kept.map_or(key.created, |kept| kept.expires);
+                    let remaining = after.keys.iter().find(|remaining| remaining.digest == key.digest);
+                    let end = remaining.map_or(key.created, |remaining| remaining.expires);
                     if end < key.expires {
                         entry.end_key(key.digest, end);
                     }
                 }
             }
         }
+
         if entry != AccountRevocation::default() {
             self.0.insert(before.id, entry);
         }
@@ -82,11 +86,12 @@ impl AccountRevocationList {
     }
 
     fn merge(mut self, other: Self) -> Self {
-        for (id, theirs) in other.0 {
+        for (id, other_entry) in other.0 {
             let entry = self.0.entry(id).or_default();
-            (entry.changes, entry.disabled) = (entry.changes, entry.disabled).max((theirs.changes, theirs.disabled));
-            entry.removed |= theirs.removed;
-            theirs.keys.into_iter().for_each(|(digest, end)| entry.end_key(digest, end));
+            (entry.changes, entry.disabled) =
+                (entry.changes, entry.disabled).max((other_entry.changes, other_entry.disabled));
+            entry.removed |= other_entry.removed;
+            other_entry.keys.into_iter().for_each(|(digest, end)| entry.end_key(digest, end));
         }
         self
     }

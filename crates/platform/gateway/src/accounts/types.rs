@@ -141,7 +141,7 @@ pub(crate) struct DelegatedAccountRequest {
     #[serde(default)]
     pub(crate) read_only: bool,
     /// Lifetime of the key in days.
-    #[serde(default = "year")]
+    #[serde(default = "default_key_days")]
     pub(crate) days: u64,
 }
 
@@ -157,7 +157,7 @@ pub(crate) struct KeyRequest {
     #[serde(default)]
     pub(crate) read_only: bool,
     /// Lifetime of the key in days.
-    #[serde(default = "year")]
+    #[serde(default = "default_key_days")]
     pub(crate) days: u64,
 }
 
@@ -171,7 +171,7 @@ pub(crate) struct AccountPage {
     pub(crate) limit: Option<usize>,
 }
 
-fn year() -> u64 {
+fn default_key_days() -> u64 {
     365
 }
 

@@ -98,45 +98,59 @@ impl Authenticator {
         Self { accounts, tokens, hub, scopes, requests, failures, permits, responses, errors }
     }
 
+    /// Identifies the caller, applies the rate limits, and checks that the caller may use the route.
     async fn admit(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
-        let too_often = || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
+        let rate_limit_error =
+            || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
         let identified = match &info.credential {
             Some(credential) => self.identify(credential).await,
             None => Ok(None),
         };
-        let Ok(Some(Identity { account, scope, is_assistant })) = identified else {
+
+        let Ok(Some(identity)) = identified else {
             // Only failures are limited by address, so that key guessing from a shared address does not lock out valid keys.
-            let may_try = info.client.is_none_or(|client| self.failures.try_acquire(&client_prefix(client)));
+            let is_within_limit = info.client.is_none_or(|client| self.failures.try_acquire(&client_prefix(client)));
             // Log under the same rate limit, so that anonymous clients cannot flood the log.
-            if let (Err(reason), true) = (identified, may_try) {
+            if is_within_limit && let Err(reason) = identified {
                 tracing::info!(%reason, "a bearer token was rejected");
             }
-            return Err(if may_try { HttpError::unauthenticated() } else { too_often() });
+            return Err(if is_within_limit { HttpError::unauthenticated() } else { rate_limit_error() });
         };
-        if !self.requests.try_acquire(&account.id) {
-            return Err(too_often());
+
+        if !self.requests.try_acquire(&identity.account.id) {
+            return Err(rate_limit_error());
         }
-        match &info.route {
-            Some(route) if is_assistant && !self.scopes.allows_assistant(&info.method, route) => {
-                Err(HttpError::forbidden("This is an assistant's account or token: it may only post to /mcp."))
+        if let Some(route) = &info.route {
+            self.check_route_access(&identity, &info.method, route)?;
+        }
+        Ok((identity.account, identity.scope))
+    }
+
+    /// Checks that the caller's kind of account and the scope of its key allow this route.
+    fn check_route_access(&self, identity: &Identity, method: &Method, route: &str) -> Result<(), HttpError> {
+        if identity.is_assistant && !self.scopes.allows_assistant(method, route) {
+            return Err(HttpError::forbidden("This is an assistant's account or token: it may only post to /mcp."));
+        }
+
+        // Only officers may use the officers' routes, and they may use no others.
+        if self.scopes.is_for_officers(method, route) {
+            if identity.account.officer && identity.scope == KeyScope::Full {
+                return Ok(());
             }
-            Some(route) if self.scopes.is_for_officers(&info.method, route) => {
-                if account.officer && scope == KeyScope::Full {
-                    Ok((account, scope))
-                } else {
-                    Err(HttpError::forbidden(
-                        "This route needs an account of the kind `officer`, and a key that is not read-only.",
-                    ))
-                }
-            }
-            Some(_) if account.officer => {
-                Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."))
-            }
-            Some(route) if !self.scopes.allows(&info.method, route, account.kind, scope) => Err(HttpError::forbidden(
+            return Err(HttpError::forbidden(
+                "This route needs an account of the kind `officer`, and a key that is not read-only.",
+            ));
+        }
+        if identity.account.officer {
+            return Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."));
+        }
+
+        if !self.scopes.allows(method, route, identity.account.kind, identity.scope) {
+            return Err(HttpError::forbidden(
                 "This account or key may not do that. Ask whoever created the key for one with more permissions.",
-            )),
-            _ => Ok((account, scope)),
+            ));
         }
+        Ok(())
     }
 
     /// Finds the account and key scope for a credential; `None` for an unknown key or certificate.
@@ -185,12 +199,14 @@ impl Credential {
             if !scheme.eq_ignore_ascii_case("Bearer") && !scheme.eq_ignore_ascii_case("Token") {
                 return None;
             }
+
             // Keys are alphanumeric; tokens have three parts with dots between them.
             return match value.contains('.') {
                 true => Some(Self::Token(value.to_owned())),
                 false => KeyDigest::of(value).map(Self::Key),
             };
         }
+
         let key = spki_digest(&CertificateDer::from(certificate?.as_slice())).ok()?;
         Some(Self::Certificate(key))
     }
@@ -211,32 +227,45 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
     let started = Instant::now();
     let info = RequestInfo::of(&request);
     let path = request.uri().path().to_owned();
+
     let (account, mut response) = match auth.admit(&info).await {
         Ok((account, scope)) => {
             let id = account.id;
-            let caller = Caller::new(account, auth.permits.of(id).acquire_owned().await.ok());
+            // The permit limits how many requests of one account run at once.
+            let permit = auth.permits.of(id).acquire_owned().await.ok();
+            let caller = Caller::new(account, permit);
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(scope);
+
+            // A response is replaced by an error if too many large ones are still unread.
             let response = auth.responses.send(next.run(request).await, caller).await;
             (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&too_much_unread(), &path)))
         }
         Err(error) => {
+            // Some firewalls send their password only after a Basic challenge.
             let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), &path);
             let error = if is_challenged { HttpError::basic_challenge() } else { error };
             let error = error.with_base_url(BaseUrl::of(request.extensions(), request.uri(), request.headers()));
             ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await)
         }
     };
+
+    log_request(info, &account, started, &mut response);
+    response
+}
+
+/// Logs a finished request under a new id, and adds that id to the response.
+fn log_request(info: RequestInfo, account: &str, started: Instant, response: &mut Response) {
     let status = response.status().as_u16();
     let ms = started.elapsed().as_millis() as u64;
     let RequestInfo { client, method, route, .. } = info;
     let client = client.map(tracing::field::display);
     let route = route.as_deref().unwrap_or("-");
+
     // Generated here: a client's own request id does not belong in our log.
     let id = uuid::Uuid::new_v4().simple().to_string();
     tracing::info!(target: "cresset::access", request = id, client, %method, route, account, status, ms, "national side");
     response.headers_mut().extend(HeaderValue::from_str(&id).ok().map(|id| (REQUEST_ID, id)));
-    response
 }
 
 fn needs_challenge(headers: &HeaderMap, path: &str) -> bool {

@@ -36,6 +36,7 @@ impl RouteScopes {
                 if method == "GET" || openapi::only_reads(operation) {
                     scopes.read_only.insert(name(method, path));
                 }
+
                 let tags = operation.tags.as_deref().unwrap_or_default();
                 if !tags.is_empty() && tags.iter().all(|tag| AUDITOR_TAGS.contains(&tag.as_str())) {
                     scopes.auditors.insert(name(method, path));

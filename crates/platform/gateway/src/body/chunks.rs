@@ -12,19 +12,19 @@ pub const CHUNK_BYTES: usize = 64 << 10;
 /// A chunk, or `None` after the last one.
 pub type Chunk = Option<Bytes>;
 
-/// A body that fails if the channel closes before the final `None`: once compressed, a truncated body would look complete. `kept` lives as
+/// A body that fails if the channel closes before the final `None`: once compressed, a truncated body would look complete. `guard` lives as
 /// long as the body.
-pub fn chunked<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, kept: K) -> Body {
+pub fn chunked<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, guard: K) -> Body {
     let next = |unread: Option<(mpsc::Receiver<Chunk>, K)>| async move {
-        let (mut chunks, kept) = unread?;
+        let (mut chunks, guard) = unread?;
         match chunks.recv().await {
-            Some(Some(chunk)) => Some((Ok(chunk), Some((chunks, kept)))),
+            Some(Some(chunk)) => Some((Ok(chunk), Some((chunks, guard)))),
             Some(None) => None,
             None => Some((Err(io::Error::from(io::ErrorKind::TimedOut)), None)),
         }
     };
     // The compression layer polls again after the end.
-    Body::from_stream(stream::unfold(Some((chunks, kept)), next).fuse())
+    Body::from_stream(stream::unfold(Some((chunks, guard)), next).fuse())
 }
 
 /// Response extension that marks a body which is still being written.

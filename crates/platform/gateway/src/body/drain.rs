@@ -23,20 +23,24 @@ pub async fn drain_body(request: Request, next: Next) -> Response {
     if request.body().is_end_stream() {
         return next.run(request).await;
     }
+
     // A client that waits for `100 Continue` sends nothing until the body is asked for.
     let is_sending = Arc::new(AtomicBool::new(!request.headers().contains_key(EXPECT)));
+
+    // The route reads through a shared handle, so that the rest of the body is still here when it returns.
     let (parts, body) = request.into_parts();
-    let rest = Arc::new(Mutex::new(body.into_data_stream().fuse()));
-    let lent = stream::unfold((rest.clone(), is_sending.clone()), async |(rest, is_sending)| {
+    let shared_body = Arc::new(Mutex::new(body.into_data_stream().fuse()));
+    let route_stream = stream::unfold((shared_body.clone(), is_sending.clone()), async |(shared_body, is_sending)| {
         is_sending.store(true, Ordering::Relaxed);
-        let piece = rest.lock().await.next().await?;
-        Some((piece, (rest, is_sending)))
+        let chunk = shared_body.lock().await.next().await?;
+        Some((chunk, (shared_body, is_sending)))
     });
-    let response = next.run(Request::from_parts(parts, Body::from_stream(lent.fuse()))).await;
+    let response = next.run(Request::from_parts(parts, Body::from_stream(route_stream.fuse()))).await;
+
     if is_sending.load(Ordering::Relaxed) {
         let discard = async {
-            let mut rest = rest.lock().await;
-            while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, rest.next()).await {}
+            let mut shared_body = shared_body.lock().await;
+            while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, shared_body.next()).await {}
         };
         // A client that sends for longer loses the connection.
         timeout(DRAIN_TIMEOUT, discard).await.ok();

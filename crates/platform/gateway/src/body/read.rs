@@ -25,6 +25,7 @@ async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     };
     let too_slow = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "The request body was sent too slowly.");
+
     let began = Instant::now();
     let mut pieces = body.into_data_stream();
     let mut text = BoundedBuffer::with_limit(bytes_max);

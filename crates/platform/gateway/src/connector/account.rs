@@ -58,6 +58,7 @@ impl AccountPin {
         if self.id.is_some() && !setting.is_empty() && self.setting == setting {
             return pinned.cloned().ok_or_else(|| AccountPinError::Removed(setting.to_owned()));
         }
+
         let id = AccountId::parse(setting);
         let is_named = |account: &Account| account.name == setting || Some(account.id) == id;
         let named: Vec<&Arc<Account>> = accounts.all().filter(|account| is_named(account)).collect();
@@ -66,6 +67,7 @@ impl AccountPin {
             (None, []) => return Err(AccountPinError::Unknown(setting.to_owned())),
             (None, _) => return Err(AccountPinError::Ambiguous(setting.to_owned())),
         };
+
         *self = Self { setting: setting.to_owned(), id: Some(account.id.to_string()) };
         Ok(account)
     }

@@ -53,6 +53,7 @@ impl<E: Diagnostic> From<E> for ConnectorFailure {
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).map(str::trim);
     let date = |text: &str| DateTimeParser::new().parse_timestamp(text).ok();
+
     let value = text(RETRY_AFTER).filter(|value| !value.is_empty())?;
     let seconds = if value.bytes().all(|byte| byte.is_ascii_digit()) {
         value.parse().unwrap_or(u64::MAX)

@@ -100,6 +100,7 @@ impl ConnectorHandle {
     ) -> Result<T, ConnectorFailure> {
         let _turn = self.turn().await;
         let outcome = work.await;
+
         let mut state = self.0.state.lock();
         match &outcome {
             Ok(_) => state.timer.command_succeeded(Instant::now()),
@@ -153,10 +154,12 @@ impl ConnectorRunState {
                 None => tracing::info!(kind, connector, "a connector works again"),
             }
         }
+
         if error.is_some() {
             status.failing_since = status.failing_since.or(Some(now));
         } else {
-            (status.last_success, status.failing_since) = (Some(now), None);
+            status.last_success = Some(now);
+            status.failing_since = None;
         }
         status.error = error;
     }

@@ -50,19 +50,21 @@ pub async fn run<C: Connector>(connectors: Vec<(ConnectorHandle, C)>, stop: Canc
     tasks.shutdown().await;
 }
 
+/// Runs a connector's steps whenever they are due, until its task is aborted.
 async fn drive<C: Connector>(handle: ConnectorHandle, mut connector: C) {
     loop {
-        let turn = handle.turn().await;
+        let step_guard = handle.turn().await;
         if let Some(trigger) = handle.take_trigger() {
             // A panic on one peer's data must neither stop the hub nor end this connector unnoticed.
             let outcome = AssertUnwindSafe(connector.step(trigger)).catch_unwind().await;
             handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(ConnectorFailure::panic())));
-            drop(turn);
+            drop(step_guard);
             // Yield, so that the task can be aborted even if its steps never await.
             tokio::task::yield_now().await;
             continue;
         }
-        drop(turn);
+        drop(step_guard);
+
         if handle.failure().is_some() {
             connector.refresh_backlog();
             let _ = tokio::time::timeout(BACKLOG_INTERVAL, handle.wait()).await;

@@ -117,7 +117,8 @@ impl ConnectorTimer {
 
     /// The peer is responding again, so clear the back-off and any `Retry-After`.
     pub(super) fn command_succeeded(&mut self, now: Instant) {
-        (self.backoff, self.not_before) = (None, now);
+        self.backoff = None;
+        self.not_before = now;
     }
 
     /// Schedules an early retry, so that the status does not show the failure for a whole interval.

@@ -36,6 +36,7 @@ pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: List
     if listener.certificate.is_empty() {
         return announcements(storage).apply([(name.to_owned(), None)]).map(|()| listener);
     }
+
     let mut secret = [0; 32];
     aws_lc_rs::rand::fill(&mut secret).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
     let host = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.to_owned() };
@@ -44,6 +45,7 @@ pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: List
         certificate: listener.certificate.clone(),
         secret: BASE64.encode(&secret),
     };
+
     announcements(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;
     Ok(listener.wrapping(|routes| routes.layer(map_request_with_state(Arc::new(announcement), restore_client))))
 }
@@ -75,6 +77,7 @@ async fn restore_client(State(announcement): State<Arc<WriterAnnouncement>>, mut
     if secret.is_none_or(|secret| verify_slices_are_equal(secret.as_bytes(), announcement.secret.as_bytes()).is_err()) {
         return request;
     }
+
     if let Some(address) = address.and_then(|text| text.to_str().ok()?.parse::<SocketAddr>().ok()) {
         request.extensions_mut().insert(ConnectInfo(address));
     }

@@ -90,32 +90,43 @@ impl ForwardingState {
         Ok(response)
     }
 
+    /// Serves a read from this process's read-only view. If the handler tries to write, for example to the access
+    /// log, repeats the request at the writer process.
     async fn read(&self, request: Request, next: Next) -> Result<Response, HttpError> {
-        if request.body().size_hint().upper().is_none_or(|bytes| bytes > READ_BODY_BYTES_MAX as u64) {
+        // The body is buffered so that the request can be repeated. A large one goes straight to the writer.
+        let may_be_large = request.body().size_hint().upper().is_none_or(|bytes| bytes > READ_BODY_BYTES_MAX as u64);
+        if may_be_large {
             return self.writer.send(request).await;
         }
         let (parts, body) = request.into_parts();
         let body = Bytes::from(read_body(body, READ_BODY_BYTES_MAX).await?);
-        let request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
+        let copy_request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
+
         if !self.view.is_current() {
             let message = "This server's view of the database is out of date, and could include withdrawn content. Try again shortly.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message));
         }
-        let refused = self.view.refused_writes();
-        let local = next.run(request()).await;
+
+        let refused_before = self.view.refused_writes();
+        let local = next.run(copy_request()).await;
+
         // A streaming response may still need to write later.
         let is_streaming = local.extensions().get::<StreamingBodyMarker>().is_some();
         // The count includes concurrent requests, so we may forward unnecessarily, which only costs time.
-        if !is_streaming && self.view.refused_writes() == refused {
+        if !is_streaming && self.view.refused_writes() == refused_before {
             return Ok(local);
         }
+
         if local.status().is_server_error() || is_streaming {
             drop(local);
-            return self.writer.send(request()).await;
+            return self.writer.send(copy_request()).await;
         }
+
         // The handler succeeded without its write, so the local response is a valid fallback. TLP:RED reads never succeed that way.
-        let recorded = tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request())).await;
-        Ok(recorded.ok().and_then(Result::ok).filter(|response| !response.status().is_server_error()).unwrap_or(local))
+        match tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(copy_request())).await {
+            Ok(Ok(response)) if !response.status().is_server_error() => Ok(response),
+            _ => Ok(local),
+        }
     }
 }
 

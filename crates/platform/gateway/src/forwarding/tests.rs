@@ -19,7 +19,7 @@ use crate::RouteScopes;
 use crate::config::GatewayConfig;
 use crate::fixture::TestGateway;
 use crate::listener::Listener;
-use crate::outbound::pinned_tls;
+use crate::outbound::pinned_tls_config;
 
 const READS: [&str; 3] = ["/plain", "/recorded", "/red"];
 
@@ -65,8 +65,9 @@ impl Pair {
             format!("writer {:?} {body}", tls.map(|tls| tls.peer_certificates.clone()).unwrap_or_default())
         });
         let listener = announce(&storage, "national", "127.0.0.1", listener).unwrap();
-        let direct =
-            reqwest::Client::builder().use_preconfigured_tls(pinned_tls(&listener.certificate).unwrap()).no_proxy();
+        let direct = reqwest::Client::builder()
+            .use_preconfigured_tls(pinned_tls_config(&listener.certificate).unwrap())
+            .no_proxy();
         let direct = direct.build().unwrap().post(format!("https://{}/plain", listener.address()));
         let handle = Handle::new();
         let serving = cresset_tasks::spawn(listener.serve(writer, handle.clone()));

@@ -15,7 +15,7 @@ use super::announcement::{WriterAnnouncement, announcements};
 use crate::body::is_upload;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
-use crate::outbound::pinned_tls;
+use crate::outbound::pinned_tls_config;
 use crate::storage::{GatewayStorage, KeyValueStore};
 
 /// Includes the TLS handshake, which a paused writer never finishes.
@@ -48,64 +48,78 @@ impl WriterClient {
         Self { announcements: announcements(storage), name, current: Mutex::default() }
     }
 
-    /// Sends a request once, and streams the response.
+    /// Forwards a client's request to the writer process, without retrying, and streams the response.
     pub(super) async fn send(&self, mut request: Request) -> Result<Response, HttpError> {
         let connection = cresset_tasks::block_in_place(|| self.connection())?;
+
         let mut headers = std::mem::take(request.headers_mut());
-        HOP_BY_HOP.iter().for_each(|name| drop(headers.remove(*name)));
+        for name in HOP_BY_HOP {
+            headers.remove(name);
+        }
         connection.announcement.describe_client(&request, &mut headers);
+
         // Require a leading slash, because any other request target could change the host.
         let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
         let url = format!("{}{}", connection.announcement.url, target.unwrap_or("/"));
+
         // Without either header, the body of a GET would be dropped, and with it the filters of a search.
         if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
             headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
         }
+
         let client = if is_upload(request.uri().path()) { &connection.uploader } else { &connection.client };
         let mut outgoing = client.request(request.method().clone(), url).headers(headers);
         if !request.body().is_end_stream() {
             outgoing = outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()));
         }
+
         let response = outgoing.send().await.map_err(|error| {
             let is_unsent = error.is_connect();
             // Do not log the URL, because paths contain values that people searched for.
             tracing::warn!(writer = connection.announcement.url, error = ?error.without_url(), "no response from the writer");
             if is_unsent { no_writer() } else { unknown_outcome() }
         })?;
+
         let mut response = Response::from(response).map(Body::new);
         response.headers_mut().remove(header::TRANSFER_ENCODING);
         Ok(response)
     }
 
+    /// Returns the HTTPS clients for the writer that is announced in the database.
     fn connection(&self) -> Result<Arc<WriterHttpConnection>, HttpError> {
         let row = self.announcements.get(self.name).map_err(|error| {
             tracing::warn!(%error, "cannot look up the writer");
             no_writer()
         })?;
         let row = row.ok_or_else(no_writer)?;
+
+        // Reuse the clients until the writer announces something else.
         let mut current = self.current.lock();
         if let Some(connection) = current.as_ref().filter(|connection| connection.row == row) {
             return Ok(connection.clone());
         }
+
         let announcement: WriterAnnouncement =
             serde_json::from_slice(&row).map_err(|error| HttpError::internal(&error))?;
-        let builder = || {
-            let tls = pinned_tls(&announcement.certificate).map_err(|error| HttpError::internal(&error))?;
-            let builder = Client::builder()
-                .use_preconfigured_tls(tls)
-                .http1_only()
-                .redirect(Policy::none())
-                .no_proxy()
-                .no_gzip()
-                .connect_timeout(CONNECT_TIMEOUT)
-                .pool_idle_timeout(HEADERS_TIMEOUT / 2)
-                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
-            Ok::<_, HttpError>(builder)
-        };
-        let client = builder()?.read_timeout(READ_TIMEOUT).build().map_err(|error| HttpError::internal(&error))?;
-        let uploader = builder()?.build().map_err(|error| HttpError::internal(&error))?;
+        let client = pinned_client_builder(&announcement)?.read_timeout(READ_TIMEOUT).build();
+        let client = client.map_err(|error| HttpError::internal(&error))?;
+        let uploader = pinned_client_builder(&announcement)?.build().map_err(|error| HttpError::internal(&error))?;
         Ok(current.insert(Arc::new(WriterHttpConnection { row, announcement, client, uploader })).clone())
     }
+}
+
+/// Prepares a client that trusts only the writer's announced certificate.
+fn pinned_client_builder(announcement: &WriterAnnouncement) -> Result<reqwest::ClientBuilder, HttpError> {
+    let tls = pinned_tls_config(&announcement.certificate).map_err(|error| HttpError::internal(&error))?;
+    Ok(Client::builder()
+        .use_preconfigured_tls(tls)
+        .http1_only()
+        .redirect(Policy::none())
+        .no_proxy()
+        .no_gzip()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_idle_timeout(HEADERS_TIMEOUT / 2)
+        .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX))
 }
 
 fn no_writer() -> HttpError {

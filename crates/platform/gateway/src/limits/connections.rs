@@ -70,6 +70,7 @@ impl ConnectionLimit {
         if from.iter().zip([self.per_address, self.per_address.saturating_mul(SITE_FACTOR)]).any(is_full) {
             return Err(io::Error::other("too many connections from one address or site"));
         }
+
         from.iter().for_each(|from| *counts.entry(*from).or_default() += 1);
         Ok(AddressPermit { from, limit: self.clone() })
     }

@@ -29,6 +29,7 @@ impl TrustedProxies {
         // Most proxies write only `X-Forwarded-For`, and pass on a `Forwarded` that the client has invented.
         let is_standard = !headers.contains_key(X_FORWARDED_FOR);
         let lines = if is_standard { headers.get_all(FORWARDED) } else { headers.get_all(X_FORWARDED_FOR) };
+
         let mut client = peer;
         // Split bytes, so that invalid text from the client cannot hide the entry that the proxy has appended.
         for entry in lines.iter().rev().flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Bytes, HttpBody, to_bytes};
+use axum::http::Extensions;
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
 use cresset_protocol::ids::ObjectUuid;
@@ -44,33 +45,36 @@ impl ResponseLimit {
     pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
         let Self { throughput, pause_max, .. } = *self;
-        let (connection, chunks) = mpsc::channel(1);
-        let on_demand = parts.extensions.get::<LazyBodyMarker>().map(|memory| memory.0);
-        let streamed = on_demand.or(parts.extensions.get::<StreamingBodyMarker>().map(|_| STREAMING_BYTES));
+        let (sender, receiver) = mpsc::channel(1);
+
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
-        if let Some(bytes) = streamed.filter(|_| !content.is_end_stream()) {
-            let kept = (self.reserve(bytes, &caller)?, caller);
+        if let Some(bytes) = streaming_memory_bytes(&parts.extensions)
+            && !content.is_end_stream()
+        {
+            let permits = (self.reserve(bytes, &caller)?, caller);
             cresset_tasks::spawn(async move {
-                forward(content.into_data_stream(), connection, pause_max, |sent| throughput.time_for(sent)).await;
-                drop(kept);
+                forward(content.into_data_stream(), sender, pause_max, |sent| throughput.time_for(sent)).await;
+                drop(permits);
             });
-            return Some(Response::from_parts(parts, chunked(chunks, ())));
+            return Some(Response::from_parts(parts, chunked(receiver, ())));
         }
-        // The body is complete in memory.
+
+        // The body is complete in memory. A small one needs no limit.
         let content = to_bytes(content, usize::MAX).await.ok()?;
         if content.len() <= CHUNK_BYTES {
             return Some(Response::from_parts(parts, content.into()));
         }
+
         let length = content.len();
-        let kept = (self.reserve(length, &caller)?, caller);
+        let permits = (self.reserve(length, &caller)?, caller);
         parts.headers.insert(CONTENT_LENGTH, length.into());
         cresset_tasks::spawn(async move {
             // Copied, because a slice would keep the whole body in memory.
             let chunks = content.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
-            forward(stream::iter(chunks), connection, pause_max, |_| throughput.time_for(length)).await;
-            drop(kept);
+            forward(stream::iter(chunks), sender, pause_max, |_| throughput.time_for(length)).await;
+            drop(permits);
         });
-        Some(Response::from_parts(parts, chunked(chunks, ())))
+        Some(Response::from_parts(parts, chunked(receiver, ())))
     }
 
     fn reserve(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
@@ -79,6 +83,14 @@ impl ResponseLimit {
         let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
         Some([own, self.all.clone().try_acquire_many_owned(bytes).ok()?])
     }
+}
+
+/// The memory to charge for a body that is produced while it is sent; `None` for a complete body.
+fn streaming_memory_bytes(extensions: &Extensions) -> Option<usize> {
+    if let Some(LazyBodyMarker(bytes)) = extensions.get() {
+        return Some(*bytes);
+    }
+    extensions.get::<StreamingBodyMarker>().map(|_| STREAMING_BYTES)
 }
 
 /// Forwards chunks as the client reads them, then the end marker. `time_for` gives the time allowed for a number of bytes,
@@ -92,6 +104,7 @@ async fn forward(
     let mut chunks = pin!(chunks);
     let mut sent = 0;
     let mut waited = Duration::ZERO;
+
     while let Some(chunk) = chunks.next().await {
         let Ok(chunk) = chunk else { return };
         sent += chunk.len();
@@ -101,6 +114,7 @@ async fn forward(
             _ => return,
         }
     }
+
     // A client that is too slow or gone does not get the end marker either.
     let _ = timeout(time_for(sent).saturating_sub(waited).min(pause_max), connection.send(None)).await;
 }

@@ -16,22 +16,27 @@ pub(crate) async fn limit_time(
     request: Request,
     next: Next,
 ) -> Response {
+    // A large upload may take any time. Its handler aborts it if it stalls.
     if is_upload(request.uri().path()) {
         return next.run(request).await;
     }
+
     let uri = request.uri().clone();
     // The log gets the route's pattern, because a path can contain a searched value.
     let route = request.extensions().get::<MatchedPath>().cloned();
-    tokio::time::timeout(timeout, next.run(request)).await.unwrap_or_else(|_| {
-        let seconds = timeout.as_secs();
-        tracing::warn!(route = route.as_ref().map(MatchedPath::as_str), seconds, "an HTTPS request timed out");
-        // Work on a blocking thread continues after its handler is dropped.
-        let message = format!(
-            "The request timed out after {seconds} seconds. Try again later, or with less data. A change may still \
-             take effect, so check for it before you send it again."
-        );
-        errors.render(&HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message), uri.path())
-    })
+    if let Ok(response) = tokio::time::timeout(timeout, next.run(request)).await {
+        return response;
+    }
+
+    let seconds = timeout.as_secs();
+    tracing::warn!(route = route.as_ref().map(MatchedPath::as_str), seconds, "an HTTPS request timed out");
+
+    // Work on a blocking thread continues after its handler is dropped.
+    let message = format!(
+        "The request timed out after {seconds} seconds. Try again later, or with less data. A change may still \
+         take effect, so check for it before you send it again."
+    );
+    errors.render(&HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message), uri.path())
 }
 
 #[cfg(test)]

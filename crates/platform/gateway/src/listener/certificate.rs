@@ -32,25 +32,27 @@ impl ServerTlsIdentity {
 
     /// Reads the self-signed certificate, or generates it.
     pub(super) fn own(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
-        let copy = self_signed_path(folder.directory());
+        let client_copy = self_signed_path(folder.directory());
+
         // The certificate is written last: if it exists, so does the key.
         let key = match (folder.has(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
             (true, None) if !folder.is_shared() => return Err(DataDirError::Missing { path: folder.path(KEY) }.into()),
             // On PostgreSQL, losing the data keys also loses this key for good, so generate a new one.
             _ => {
-                let (made, pair) = self_signed(domain, now)?;
-                let key = pair.serialize_pem().into_bytes();
+                let (certificate_pem, key_pair) = self_signed(domain, now)?;
+                let key = key_pair.serialize_pem().into_bytes();
                 folder.remove(CERTIFICATE)?;
                 folder.write_secret(KEY, &key)?;
-                folder.write(CERTIFICATE, made.as_bytes())?;
-                tracing::info!(path = %copy.display(), "generated a self-signed HTTPS certificate");
+                folder.write(CERTIFICATE, certificate_pem.as_bytes())?;
+                tracing::info!(path = %client_copy.display(), "generated a self-signed HTTPS certificate");
                 key
             }
         };
+
         let certificate = folder.read(CERTIFICATE, PEM_BYTES_MAX)?;
         if folder.is_shared() {
-            copy_for_clients(&copy, &certificate)?;
+            copy_for_clients(&client_copy, &certificate)?;
         }
         Self::parse((&folder.path(CERTIFICATE), &certificate), (&folder.path(KEY), &key))
     }

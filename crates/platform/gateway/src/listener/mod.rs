@@ -67,9 +67,11 @@ impl Listener {
             Some(identity) => identity,
             None => ServerTlsIdentity::own(&folder.into(), domain, now)?,
         };
+
         let presented = ServerCertificate::new(identity, config)?;
         let certificate = presented.leaf();
         let tls = Some((Arc::new(tls(presented.clone(), config)?), presented));
+
         let proxies = TrustedProxies::new(&config.trusted_proxies);
         let connections = ConnectionLimit::new(config.connections_per_address).behind(proxies);
         let reverse_proxy = ReverseProxy::of(config, &connections);
@@ -89,7 +91,10 @@ impl Listener {
 
     /// Binds a loopback address for plain HTTP; `None` for any other address.
     pub fn on_loopback(address: SocketAddr, connections_max: usize) -> Result<Option<Self>, ListenerError> {
-        address.ip().is_loopback().then(|| Self::bind(address, ConnectionLimit::new(connections_max))).transpose()
+        if !address.ip().is_loopback() {
+            return Ok(None);
+        }
+        Self::bind(address, ConnectionLimit::new(connections_max)).map(Some)
     }
 
     fn bind(address: SocketAddr, connections: ConnectionLimit) -> Result<Self, ListenerError> {
@@ -114,20 +119,28 @@ impl Listener {
     }
 
     /// Serves until it is shut down through the handle.
-    pub async fn serve(self, routes: Router, handle: Handle<SocketAddr>) -> io::Result<()> {
+    pub async fn serve(self, mut routes: Router, handle: Handle<SocketAddr>) -> io::Result<()> {
         let mut server = axum_server::from_tcp(self.socket)?
             .handle(handle)
             .first_request_timeout(FIRST_REQUEST_TIMEOUT)
             // An HTTP/2 connection could be kept open for ever without a request.
             .http1_only();
         server.http_builder().http1().header_read_timeout(HEADERS_TIMEOUT);
-        let routes = self.wrap.into_iter().fold(routes, |routes, wrap| wrap(routes));
+
+        if let Some(wrap) = self.wrap {
+            routes = wrap(routes);
+        }
         // Outermost, so that the client address from a gateway process takes precedence.
-        let routes = self.reverse_proxy.into_iter().fold(routes, |routes, proxy| proxy.wrap(routes));
+        if let Some(proxy) = self.reverse_proxy {
+            routes = proxy.wrap(routes);
+        }
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
+
         let Some((tls, presented)) = self.tls else { return server.acceptor(self.connections).serve(service).await };
         let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
         let serving = server.acceptor(acceptor.acceptor(self.connections)).serve(service);
+
+        // Watch for a renewed certificate for as long as the server runs.
         tokio::select! {
             served = serving => served,
             never = presented.follow() => match never {},

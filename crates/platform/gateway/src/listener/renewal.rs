@@ -47,14 +47,17 @@ impl ServerCertificate {
         let mut reported = None;
         loop {
             tokio::time::sleep(CHECK_PERIOD).await;
-            let (this, (certificate, key)) = (self.clone(), files.clone());
+            let this = self.clone();
+            let (certificate, key) = files.clone();
             let renewed = cresset_tasks::spawn_blocking(move || this.renew(&certificate, &key)).await;
+
             let problem = renewed.ok().and_then(Result::err).map(|error| match error.source() {
                 Some(cause) => format!("{error}: {cause}"),
                 None => error.to_string(),
             });
             if problem.is_some() && problem != reported {
-                let (path, error) = (files.0.display(), problem.as_deref());
+                let path = files.0.display();
+                let error = problem.as_deref();
                 tracing::warn!(%path, error, "the HTTPS certificate was not renewed; the previous one stays in use");
             }
             reported = problem;
@@ -98,7 +101,7 @@ mod tests {
 
     use super::*;
     use crate::listener::Listener;
-    use crate::outbound::pinned_tls;
+    use crate::outbound::pinned_tls_config;
 
     /// Writes a new certificate and its key, and returns the certificate in DER.
     fn issue(certificate: &Path, key: &Path) -> Vec<u8> {
@@ -123,7 +126,7 @@ mod tests {
 
     /// A client that accepts only this certificate.
     fn client(certificate: &[u8], is_gateway: bool) -> Client {
-        let mut tls = pinned_tls(certificate).unwrap();
+        let mut tls = pinned_tls_config(certificate).unwrap();
         if !is_gateway {
             tls.alpn_protocols.clear();
         }

@@ -23,7 +23,11 @@ pub(super) struct ReverseProxy {
 impl ReverseProxy {
     /// `None` if the configuration says nothing of a proxy.
     pub(super) fn of(config: &GatewayConfig, connections: &ConnectionLimit) -> Option<Self> {
-        (config.url.is_some() || !config.trusted_proxies.is_empty()).then(|| Self {
+        if config.url.is_none() && config.trusted_proxies.is_empty() {
+            return None;
+        }
+
+        Some(Self {
             base_url: BaseUrl(config.url.as_deref().map(Arc::from)),
             proxies: TrustedProxies::new(&config.trusted_proxies),
             connections: connections.clone(),
@@ -39,6 +43,7 @@ async fn restore_addresses(State(proxy): State<Arc<ReverseProxy>>, mut request: 
     request.extensions_mut().insert(proxy.base_url.clone());
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(address)| address.ip());
     let Some(peer) = peer.filter(|peer| proxy.proxies.contains(*peer)) else { return next.run(request).await };
+
     let client = proxy.proxies.client(peer, request.headers());
     // Each open request takes one of the proxy's connections, so it counts as a connection of the client.
     let Ok(_permit) = proxy.connections.try_acquire_address(client) else {

@@ -64,31 +64,38 @@ impl KeyCache {
             Err(_) if self.keys().is_empty() => self.refresh.clone().lock_owned().await,
             Err(_) => return,
         };
-        let is_over = |since: Option<Instant>, span: Duration| since.is_none_or(|since| since.elapsed() >= span);
-        let is_wanted = is_over(refresh.done, FRESH_FOR) || self.keys().find(key_id).is_none();
-        if !is_wanted || !is_over(refresh.tried, RETRY_INTERVAL) {
+
+        let needs_fetch = has_elapsed(refresh.done, FRESH_FOR) || self.keys().find(key_id).is_none();
+        if !needs_fetch || !has_elapsed(refresh.tried, RETRY_INTERVAL) {
             return;
         }
         refresh.tried = Some(Instant::now());
-        let key_cache = self.clone();
-        let read = async move {
-            match key_cache.read().await {
-                Ok(keys) => {
-                    *key_cache.keys.write() = Arc::new(keys);
-                    refresh.done = Some(Instant::now());
-                }
-                Err(error) if is_over(refresh.done, STALE_MAX) => {
-                    *key_cache.keys.write() = Arc::default();
-                    tracing::error!(%error, "the identity provider's keys cannot be read: rejecting all tokens until this is fixed");
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "the identity provider's keys cannot be read: using the cached keys for up to a day");
-                }
-            }
-        };
+
         // In a task of its own, so that a client that disconnects does not cancel the fetch for everybody.
-        if cresset_tasks::spawn(read).await.is_err() {
+        let key_cache = self.clone();
+        let fetch = cresset_tasks::spawn(async move {
+            let outcome = key_cache.read().await;
+            key_cache.store_outcome(outcome, &mut refresh);
+        });
+        if fetch.await.is_err() {
             tracing::error!("the task that reads the identity provider's keys failed");
+        }
+    }
+
+    /// Caches the fetched keys. After a failure, keeps the old ones unless they are too stale.
+    fn store_outcome(&self, outcome: Result<KeySet, OidcError>, refresh: &mut JwksRefreshTimes) {
+        match outcome {
+            Ok(keys) => {
+                *self.keys.write() = Arc::new(keys);
+                refresh.done = Some(Instant::now());
+            }
+            Err(error) if has_elapsed(refresh.done, STALE_MAX) => {
+                *self.keys.write() = Arc::default();
+                tracing::error!(%error, "the identity provider's keys cannot be read: rejecting all tokens until this is fixed");
+            }
+            Err(error) => {
+                tracing::warn!(%error, "the identity provider's keys cannot be read: using the cached keys for up to a day");
+            }
         }
     }
 
@@ -113,6 +120,11 @@ impl KeyCache {
             }
         }
     }
+}
+
+/// Whether `span` has passed since an event, or the event has never happened.
+fn has_elapsed(since: Option<Instant>, span: Duration) -> bool {
+    since.is_none_or(|since| since.elapsed() >= span)
 }
 
 fn read_file(path: &Path) -> Result<KeySet, OidcError> {

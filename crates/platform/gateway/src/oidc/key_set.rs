@@ -54,7 +54,10 @@ impl JwtVerificationKey {
     }
 }
 
-/// Asymmetric algorithms only: a shared secret would let this hub forge tokens, and would allow algorithm confusion.
+/// Returns the signature algorithms that a key may be used with, given its type and the algorithm that it states.
+///
+/// Asymmetric algorithms only: a shared secret would let this hub forge tokens, and would allow algorithm
+/// confusion.
 fn algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option<&'static [Algorithm]> {
     match (key, stated) {
         // `alg` is optional (RFC 7517 section 4.4), and an RSA key implies neither padding nor hash.
@@ -72,6 +75,7 @@ fn algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS256)) => Some(&[Algorithm::PS256]),
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS384)) => Some(&[Algorithm::PS384]),
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS512)) => Some(&[Algorithm::PS512]),
+
         (AlgorithmParameters::EllipticCurve(key), stated) => match (&key.curve, stated) {
             (EllipticCurve::P256, None | Some(KeyAlgorithm::ES256)) => Some(&[Algorithm::ES256]),
             (EllipticCurve::P384, None | Some(KeyAlgorithm::ES384)) => Some(&[Algorithm::ES384]),

@@ -43,8 +43,10 @@ impl TokenVerifier {
         let source = match (&settings.keys, &settings.keys_url) {
             (Some(path), None) => JwksSource::File(path.clone()),
             (None, Some(url)) => {
-                let (location, query) =
-                    url.split_once('?').map_or((url.as_str(), None), |(location, query)| (location, Some(query)));
+                let (location, query) = match url.split_once('?') {
+                    Some((location, query)) => (location, Some(query)),
+                    None => (url.as_str(), None),
+                };
                 let (server, path) = split(location).ok_or_else(|| OidcError::Address(url.clone()))?;
                 let egress = EgressSettings::new(settings.ca.as_deref(), &settings.networks, settings.proxy.as_deref());
                 let remote = OutboundClient::new(server, &egress)?;
@@ -74,12 +76,15 @@ impl TokenVerifier {
         user_info: impl Future<Output = Result<Map<String, Value>, String>>,
     ) -> Result<String, String> {
         let claims = self.claims(token, &self.settings.issuer).await.map_err(|error| error.to_string())?;
-        // OpenID Connect Core 1.0 section 3.1.3.7.
+
+        // The token must have been issued to this hub, for this sign-in (OpenID Connect Core 1.0 section 3.1.3.7).
         let is_for_another_client =
             claims.get("azp").is_some_and(|party| party.as_str() != Some(self.settings.audience.as_str()));
-        if is_for_another_client || claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
+        let has_nonce = claims.get("nonce").and_then(Value::as_str) == Some(nonce);
+        if is_for_another_client || !has_nonce {
             return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
+
         match self.subject_in(&claims) {
             Err(TokenError::NoSubject) => {
                 let subject = user_info.await.and_then(|user_info| self.subject_in_user_info(claims, user_info));
@@ -100,6 +105,7 @@ impl TokenVerifier {
         if !claims.get("sub").is_some_and(|sub| sub.is_string() && user_info.get("sub") == Some(sub)) {
             return Err("its `sub` is not that of the ID token".to_owned());
         }
+
         // Each source is completed from the other and checked, so that neither can overrule the other's "unverified".
         claims.remove(&self.settings.claim);
         fill_missing(&mut claims, &user_info);
@@ -110,10 +116,11 @@ impl TokenVerifier {
     fn subject_in(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
         let claim = self.settings.claim.as_str();
         let subject = claims.get(claim).and_then(Value::as_str).ok_or(TokenError::NoSubject)?;
+
         // The provider assigns `sub`. Another claim, such as `preferred_username`, can be a copy of what the user entered.
         let is_copy_of = |name: &str| {
             claim != "sub"
-                && claims.get(name).and_then(Value::as_str).is_some_and(|it| it.eq_ignore_ascii_case(subject))
+                && claims.get(name).and_then(Value::as_str).is_some_and(|text| text.eq_ignore_ascii_case(subject))
         };
         let is_unverified = |flag: &str| claims.get(flag).is_some_and(|value| !is_true(value));
         match VERIFIED_FLAGS.into_iter().find(|(name, flag)| is_copy_of(name) && is_unverified(flag)) {
@@ -122,10 +129,12 @@ impl TokenVerifier {
         }
     }
 
+    /// Checks a token's signature, issuer, audience and period of validity, and returns its claims.
     async fn claims(&self, token: &str, issuer: &str) -> Result<Map<String, Value>, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong);
         }
+
         let header = decode_header(token).map_err(|_| TokenError::Malformed)?;
         self.key_cache.refresh(header.kid.as_deref()).await;
         let keys = self.key_cache.keys();
@@ -134,6 +143,7 @@ impl TokenVerifier {
         if !key.algorithms.contains(&header.alg) {
             return Err(TokenError::Signature);
         }
+
         let mut rules = Validation::new(header.alg);
         rules.leeway = LEEWAY_S;
         rules.validate_nbf = true;

@@ -61,6 +61,7 @@ pub enum OutboundError {
 }
 
 impl Diagnostic for OutboundError {
+    /// Describes the error, with a hint where a setting can fix it.
     fn problem(&self) -> Problem {
         match self {
             Self::Blocked(host) => Problem::hinted(
@@ -78,6 +79,8 @@ impl Diagnostic for OutboundError {
                 format!("the server redirects to `{url}`, which is not followed"),
                 "configure the server's final URL",
             ),
+
+            // These have their whole message in their `#[error]` attribute.
             Self::Address(..)
             | Self::Proxy(..)
             | Self::Host(..)
@@ -104,6 +107,7 @@ impl OutboundError {
             deepest = fault.to_string();
             cause = fault.source();
         }
+
         if error.is_timeout() {
             return Self::Timeout;
         }

@@ -29,7 +29,7 @@ pub use error::OutboundError;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
 pub use stream::{TlsEndpoint, TlsStream};
-pub(crate) use tls::pinned as pinned_tls;
+pub(crate) use tls::pinned_tls_config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest pause within a response body. Before its headers a server may take all of [`RESPONSE_TIMEOUT`], for example to save a large
@@ -117,18 +117,26 @@ impl OutboundClient {
         Self::with_schemes(address, egress, schemes)
     }
 
+    /// Creates a client for the server at `address`, which must use one of `schemes` and have no user, query or
+    /// fragment.
     fn with_schemes(address: &str, egress: &EgressSettings, schemes: &[&str]) -> Result<Self, OutboundError> {
-        let unusable = || OutboundError::Address(redacted(address));
-        let base = Url::parse(address).map_err(|_| unusable())?;
+        let address_error = || OutboundError::Address(redacted(address));
+        let base = Url::parse(address).map_err(|_| address_error())?;
         let has_user = !base.username().is_empty() || base.password().is_some();
         if !schemes.contains(&base.scheme()) || has_user || base.query().is_some() || base.fragment().is_some() {
-            return Err(unusable());
+            return Err(address_error());
         }
+
         let allow_list = Arc::new(egress.allow_list.clone());
         // Names are checked by the resolver, which never sees a literal address.
         allow_list.check_literal(&base)?;
-        let proxy = egress.proxy.as_deref().map(proxy).transpose()?;
+
+        let proxy = match &egress.proxy {
+            Some(proxy_address) => Some(proxy(proxy_address)?),
+            None => None,
+        };
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
+
         let mut http = Client::builder()
             .use_preconfigured_tls(egress.tls_config()?)
             .https_only(base.scheme() == "https")
@@ -141,6 +149,7 @@ impl OutboundClient {
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(RESPONSE_TIMEOUT);
+
         let is_proxied = proxy.is_some();
         if let Some(proxy) = proxy {
             http = http.proxy(Proxy::all(proxy).map_err(OutboundError::of)?);
@@ -193,15 +202,21 @@ impl OutboundClient {
         if is_redirect(status) {
             return Ok(OutboundResponse { status, headers, body: Vec::new() });
         }
+
         if response.content_length().is_some_and(|length| length > bytes_max as u64) {
             return Err(OutboundError::TooLarge(bytes_max));
         }
+
+        // The stated length may be absent or wrong, so the limit also applies while reading.
         let mut body = BoundedBuffer::with_limit(bytes_max);
         loop {
-            let chunk =
-                tokio::time::timeout(self.idle_timeout, response.chunk()).await.map_err(|_| OutboundError::Timeout)?;
-            let Some(chunk) = chunk.map_err(OutboundError::of)? else { break };
-            body.write_all(&chunk).map_err(|_| OutboundError::TooLarge(bytes_max))?;
+            let next = tokio::time::timeout(self.idle_timeout, response.chunk()).await;
+            match next {
+                Ok(Ok(Some(chunk))) => body.write_all(&chunk).map_err(|_| OutboundError::TooLarge(bytes_max))?,
+                Ok(Ok(None)) => break,
+                Ok(Err(error)) => return Err(OutboundError::of(error)),
+                Err(_) => return Err(OutboundError::Timeout),
+            }
         }
         Ok(OutboundResponse { status, headers, body: body.finish() })
     }

@@ -24,6 +24,7 @@ impl EgressSettings {
             (Some(certificate), Some(key)) => (certificate, key),
             _ => return Err(OutboundError::IncompleteIdentity),
         };
+
         let unusable = || OutboundError::Identity(certificate.clone(), key.clone());
         let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect).map_err(|_| unusable())?;
         let key = PrivateKeyDer::from_pem_file(key).map_err(|_| unusable())?;
@@ -43,7 +44,7 @@ impl EgressSettings {
 }
 
 /// Trusts only the certificate that the writer announced, and asks for that one.
-pub(crate) fn pinned(certificate: &[u8]) -> Result<ClientConfig, Error> {
+pub(crate) fn pinned_tls_config(certificate: &[u8]) -> Result<ClientConfig, Error> {
     let certificates = [CertificateDer::from(certificate)];
     let verifier = PinningVerifier::new(&certificates, &certificates).ok_or(CertificateError::BadEncoding)?;
     let mut tls = builder(verifier)?.with_no_client_auth();
@@ -63,10 +64,14 @@ fn verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, Out
     let unusable = || OutboundError::Authority(path.to_owned());
     let certificates = CertificateDer::pem_file_iter(path).map_err(|_| unusable())?;
     let certificates: Vec<CertificateDer<'static>> = certificates.collect::<Result<_, _>>().map_err(|_| unusable())?;
+
     // Only a file that the operator names can pin a server; the system's list holds authorities.
     let pinned: &[CertificateDer<'_>] = if ca.is_some() { &certificates } else { &[] };
     let mut authorities = certificates.clone();
-    if let Some(system) = system.filter(|_| ca.is_some() && adds_system) {
+    if ca.is_some()
+        && adds_system
+        && let Some(system) = system
+    {
         authorities.extend(CertificateDer::pem_file_iter(system).into_iter().flatten().map_while(Result::ok));
     }
     PinningVerifier::new(&authorities, pinned).ok_or_else(unusable)

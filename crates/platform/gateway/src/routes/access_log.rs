@@ -66,9 +66,11 @@ pub(super) async fn list(
     if caller.kind != ClientKind::Auditor {
         return Err(HttpError::new(StatusCode::FORBIDDEN, "The access log is for auditors."));
     }
+
     let Query(AccessLogParams { from }) = since.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     let rows = state.context.access.records(from, ENTRIES_MAX)?;
     let next = rows.last().map_or(from, |(number, _)| number.saturating_add(1));
+
     let entry = |(number, record): (u64, Option<AccessRecord>)| {
         let record = record?;
         let object = record.object_digest();

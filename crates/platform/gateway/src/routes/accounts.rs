@@ -104,6 +104,7 @@ async fn change(
         let message = "Your organisation changes accounts too often: try again in a minute.";
         return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, message));
     }
+
     let interrupted = |_| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "The change could not be finished.");
     let changed = cresset_tasks::spawn_blocking(move || apply(&state.admin, &caller)).await.map_err(interrupted)?;
     Ok(Json(changed.map_err(ServiceError::from)?))

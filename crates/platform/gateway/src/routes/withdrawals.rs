@@ -5,13 +5,13 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use cresset_hub::catalog::ownership::Owner;
-use cresset_hub::withdrawal::{class_name, parse_class};
+use cresset_hub::withdrawal::{LocalWithdrawalRequest, class_name, parse_class};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::RouteState;
+use super::state::{BuiltInRouteState, RouteState};
 use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::pad_latency;
@@ -60,37 +60,62 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
             "This account is read-only. The hub's operator can let it contribute or publish.",
         ));
     }
+
     let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await;
     let body = body.map_err(|_| HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "The request is too long."))?;
-    let NewWithdrawal { uuid, class, reason } = serde_json::from_slice(&body)
-        .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
-    let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
-    let class = parse_class(&class).map_err(HttpError::bad_request)?;
-    let order = caller.withdrawal(uuid, class, &reason);
+    let request = parse_request(&body, &caller)?;
+
+    // The read permit is needed only to check who owns the object.
     let permit = state.context.access.permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
-        let GatewayContext { hub, publisher, withdrawals, .. } = &state.context;
-        let mut is_owner = publisher.owner(&order.uuid)? == Some(Owner::Organisation(caller.organisation.uuid));
-        for gateway in &state.gateways {
-            is_owner = is_owner && gateway.may_withdraw(&caller, &order.uuid)?;
-        }
+        let is_allowed = may_withdraw(&state, &caller, &request.uuid)?;
         drop(permit);
-        if !is_owner {
+        if !is_allowed {
             return Ok(None);
         }
-        let withdrawn = withdrawals.withdraw(&order)?;
-        let hubs = withdrawn.hubs.iter().filter_map(|holder| hub.name_of(holder)).collect();
-        let undelivered = withdrawals.undelivered(&order.uuid)?.iter().map(ToString::to_string).collect();
-        let uuid = order.uuid.hyphenated();
-        let class = class_name(order.class);
-        let versions = withdrawn.versions;
-        Ok::<_, HttpError>(Some(Withdrawal { uuid, class, versions, hubs, undelivered, signed: withdrawn.is_signed }))
+        withdraw_object(&state.context, &request).map(Some)
     };
     let withdrawal = cresset_tasks::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
+
     let Some(withdrawal) = withdrawal else {
         // Respond identically whether the object is absent, hidden or owned by somebody else.
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "Your organisation has published no such object here."));
     };
     Ok(Json(withdrawal))
+}
+
+fn parse_request(body: &[u8], caller: &Caller) -> Result<LocalWithdrawalRequest, HttpError> {
+    let NewWithdrawal { uuid, class, reason } = serde_json::from_slice(body)
+        .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
+    let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
+    let class = parse_class(&class).map_err(HttpError::bad_request)?;
+    Ok(caller.withdrawal(uuid, class, &reason))
+}
+
+/// Whether the caller's organisation owns the object, and no gateway forbids this account to withdraw it.
+fn may_withdraw(state: &BuiltInRouteState, caller: &Caller, object: &ObjectUuid) -> Result<bool, HttpError> {
+    if state.context.publisher.owner(object)? != Some(Owner::Organisation(caller.organisation.uuid)) {
+        return Ok(false);
+    }
+
+    for gateway in &state.gateways {
+        if !gateway.may_withdraw(caller, object)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Withdraws the object, and reports which hubs learn of it.
+fn withdraw_object(context: &GatewayContext, request: &LocalWithdrawalRequest) -> Result<Withdrawal, HttpError> {
+    let withdrawn = context.withdrawals.withdraw(request)?;
+    Ok(Withdrawal {
+        uuid: request.uuid.hyphenated(),
+        class: class_name(request.class),
+        versions: withdrawn.versions,
+        hubs: withdrawn.hubs.iter().filter_map(|holder| context.hub.name_of(holder)).collect(),
+        undelivered: context.withdrawals.undelivered(&request.uuid)?.iter().map(ToString::to_string).collect(),
+        signed: withdrawn.is_signed,
+    })
 }

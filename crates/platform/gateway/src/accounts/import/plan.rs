@@ -78,68 +78,82 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Applies one row. Later rows for the same account add assets, and must not contradict the first.
-    fn row(&mut self, edit: &mut AccountTransaction, row: &Row) -> Result<(), RowError> {
-        let of_row = |error: AccountError| RowError::new(row.line, error);
-        let mut account = self.account_of(edit.index(), row)?;
+    fn row(&mut self, transaction: &mut AccountTransaction, row: &Row) -> Result<(), RowError> {
+        let row_error = |error: AccountError| RowError::new(row.line, error);
+        let mut account = self.account_of(transaction.index(), row)?;
         let first_line = self.listed.get(&account.id).map(|listed| listed.line);
-        let mut assets = Vec::new();
-        for cell in self.table.cells(row).filter(|cell| first_line.is_none() || !cell.text.is_empty()) {
-            if let CsvColumn::Assets(kind) = cell.column {
-                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
-                continue;
-            }
-            let earlier = first_line.map(|line| (line, account.clone()));
-            self.set(&mut account, cell).map_err(|error| cell.fault(error))?;
-            if let Some((line, _)) = earlier.filter(|(_, earlier)| *earlier != account) {
-                return Err(cell.fault(format!("line {line} has the same account with another value")));
-            }
-        }
+        let assets = self.apply_cells(&mut account, row, first_line)?;
+
+        // A new account always gets a key. An existing one gets it only on request, and only once.
         let mut key = None;
-        let is_new = edit.index().get(&account.id).is_none();
-        if is_new || (first_line.is_none() && self.options.new_keys && account.is_enabled()) {
+        let is_new = transaction.index().get(&account.id).is_none();
+        let needs_rotation = first_line.is_none() && self.options.new_keys && account.is_enabled();
+        if is_new || needs_rotation {
             let (secret, entry) =
-                new_key(self.now, self.options.days, scope(self.options.read_only)).map_err(of_row)?;
+                new_key(self.now, self.options.days, scope(self.options.read_only)).map_err(row_error)?;
             replace_keys(&mut account, entry, self.now, false);
             key = Some(secret);
         }
-        edit.put(account.clone()).map_err(of_row)?;
+
+        transaction.put(account.clone()).map_err(row_error)?;
         self.remember(&account);
+
         let organisation = account.organisation.uuid;
         let listed = ImportedAccountState { line: row.line, organisation, assets: BTreeSet::new(), key };
         self.listed.entry(account.id).or_insert(listed).assets.extend(assets);
         Ok(())
     }
 
+    /// Writes a row's cells into `account`, and returns the assets that the row lists. `first_line` is the line of an
+    /// earlier row for the same account, if there is one.
+    fn apply_cells(&self, account: &mut Account, row: &Row, first_line: Option<usize>) -> Result<Vec<Asset>, RowError> {
+        let mut assets = Vec::new();
+        for cell in self.table.cells(row) {
+            // Only in an account's first row does an empty cell clear a value.
+            if first_line.is_some() && cell.text.is_empty() {
+                continue;
+            }
+            if let CsvColumn::Assets(kind) = cell.column {
+                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
+                continue;
+            }
+
+            // A later row may repeat a value, but not change it.
+            let earlier = first_line.map(|line| (line, account.clone()));
+            self.set(account, cell).map_err(|error| cell.fault(error))?;
+            if let Some((line, before)) = earlier
+                && before != *account
+            {
+                return Err(cell.fault(format!("line {line} has the same account with another value")));
+            }
+        }
+        Ok(assets)
+    }
+
     /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
     fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, RowError> {
-        let filled = |column: CsvColumn| self.table.filled(row, column);
-        let stored = |id: &AccountId| index.get(id).filter(|it| it.is_constituent()).map(|it| Account::clone(it));
-        if let Some(cell) = filled(CsvColumn::Id) {
-            return AccountId::parse(cell.text).and_then(|id| stored(&id)).ok_or_else(|| {
-                cell.fault(
-                    "no constituent's account has this id: leave the cell empty to match by organisation and name",
-                )
-            });
+        if let Some(cell) = self.table.filled(row, CsvColumn::Id) {
+            let account = AccountId::parse(cell.text).and_then(|id| find_constituent(index, &id));
+            let reason = "no constituent's account has this id: leave the cell empty to match by organisation and name";
+            return account.ok_or_else(|| cell.fault(reason));
         }
-        let name = filled(CsvColumn::Name);
-        let organisation = filled(CsvColumn::Organisation);
-        let Some((name, organisation)) = name.or(organisation).zip(organisation.or(name)) else {
-            return Err(RowError::new(row.line, "the row has neither an organisation nor a name"));
+
+        // If the row has only one of the two names, it serves as both.
+        let name_cell = self.table.filled(row, CsvColumn::Name);
+        let organisation_cell = self.table.filled(row, CsvColumn::Organisation);
+        let (name, organisation) = match (name_cell, organisation_cell) {
+            (Some(name), Some(organisation)) => (name, organisation),
+            (Some(cell), None) | (None, Some(cell)) => (cell, cell),
+            (None, None) => return Err(RowError::new(row.line, "the row has neither an organisation nor a name")),
         };
-        let uuid = match (filled(CsvColumn::OrganisationUuid), self.organisations.get(&name_key(organisation.text))) {
-            (Some(cell), _) => organisation_uuid(cell.text).map_err(|error| cell.fault(error))?,
-            (None, Some(known)) if known.len() > 1 => {
-                return Err(organisation.fault("several organisations have this name: give its `organisation_uuid`"));
-            }
-            (None, known) => {
-                let known = known.and_then(|known| known.first().copied());
-                known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
-            }
-        };
+        let uuid = self.resolve_organisation_uuid(row, organisation)?;
+
         // Check the name again, because an earlier row may have renamed the account.
-        let named = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten().filter_map(stored);
-        let mut named = named.filter(|account| name_key(&account.name) == name_key(name.text));
-        match (named.next(), named.next()) {
+        let ids = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten();
+        let candidates = ids.filter_map(|id| find_constituent(index, id));
+        let mut matches = candidates.filter(|account| name_key(&account.name) == name_key(name.text));
+
+        match (matches.next(), matches.next()) {
             (Some(account), None) => Ok(account),
             (Some(_), Some(_)) => Err(name.fault("several accounts of the organisation have this name: give the `id`")),
             (None, _) => {
@@ -150,23 +164,46 @@ impl<'a> AccountImporter<'a> {
         }
     }
 
+    /// Returns the UUID that the row states, or else that of the organisation with this name, or else a new one.
+    fn resolve_organisation_uuid(&self, row: &Row, name: AccountImportCell<'_>) -> Result<ObjectUuid, RowError> {
+        if let Some(cell) = self.table.filled(row, CsvColumn::OrganisationUuid) {
+            return organisation_uuid(cell.text).map_err(|error| cell.fault(error));
+        }
+
+        let known = self.organisations.get(&name_key(name.text));
+        if known.is_some_and(|uuids| uuids.len() > 1) {
+            return Err(name.fault("several organisations have this name: give its `organisation_uuid`"));
+        }
+        let existing = known.and_then(|uuids| uuids.first().copied());
+        Ok(existing.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes())))
+    }
+
+    /// Parses a cell, and sets the account's field for that column.
     fn set(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
         let text = cell.text;
-        let stated = Some(text).filter(|text| !text.is_empty());
-        // Accounts cannot move, because their assets and submissions belong to the organisation.
-        let moved =
-            || AccountError::invalid("an import neither renames an organisation nor moves an account to another");
+        let non_empty = if text.is_empty() { None } else { Some(text) };
+
         match cell.column {
             CsvColumn::Id | CsvColumn::Assets(_) => {}
+
+            // An empty cell neither erases a name nor enables an account.
             CsvColumn::Name | CsvColumn::Organisation | CsvColumn::OrganisationUuid | CsvColumn::Disabled
-                if stated.is_none() => {}
+                if non_empty.is_none() => {}
+
             CsvColumn::Name if name_key(&account.name) == name_key(text) => {}
             CsvColumn::Name => text.clone_into(&mut account.name),
+
+            // Accounts cannot move, because their assets and submissions belong to the organisation.
             CsvColumn::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
             CsvColumn::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
-            CsvColumn::Organisation | CsvColumn::OrganisationUuid => return Err(moved()),
+            CsvColumn::Organisation | CsvColumn::OrganisationUuid => {
+                return Err(AccountError::invalid(
+                    "an import neither renames an organisation nor moves an account to another",
+                ));
+            }
+
             CsvColumn::Sector => {
-                let name = stated.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
+                let name = non_empty.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
                 account.organisation.sector = name.as_deref().map(sector).transpose()?;
             }
             CsvColumn::PublicBody => account.organisation.public_body = flag(text)?,
@@ -174,9 +211,10 @@ impl<'a> AccountImporter<'a> {
             CsvColumn::Groups => account.groups = self.groups(account, text)?,
             CsvColumn::Contributes => account.contributes = flag(text)?,
             CsvColumn::Administers => account.administers = flag(text)?,
-            CsvColumn::Subject => account.subject = stated.map(str::to_owned),
-            CsvColumn::Email => account.email = stated.map(email_address).transpose()?,
-            CsvColumn::Disabled => account.disabled = flag(text)?.then_some(account.disabled.unwrap_or(self.now)),
+            CsvColumn::Subject => account.subject = non_empty.map(str::to_owned),
+            CsvColumn::Email => account.email = non_empty.map(email_address).transpose()?,
+            CsvColumn::Disabled if flag(text)? => account.disabled = account.disabled.or(Some(self.now)),
+            CsvColumn::Disabled => account.disabled = None,
         }
         Ok(())
     }
@@ -198,7 +236,8 @@ impl<'a> AccountImporter<'a> {
     fn set_assets(&self, edit: &mut AccountTransaction) -> Vec<RowError> {
         let mut with_assets = Vec::from_iter(self.listed.values().filter(|listed| !listed.assets.is_empty()));
         with_assets.sort_unstable_by_key(|listed| (listed.organisation, listed.line));
-        let mut faults = Vec::new();
+
+        let mut errors = Vec::new();
         for colleagues in with_assets.chunk_by(|a, b| a.organisation == b.organisation) {
             let Some((first, others)) = colleagues.split_first() else { continue };
             for other in others.iter().filter(|other| other.assets != first.assets) {
@@ -206,27 +245,36 @@ impl<'a> AccountImporter<'a> {
                 let reason = format!(
                     "line {line} gives this organisation other assets, and its accounts share them: list the assets in one row only"
                 );
-                faults.push(RowError::new(other.line, reason));
+                errors.push(RowError::new(other.line, reason));
             }
+
+            // Keep the kinds of asset for which the table has no column.
             let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
-            let kept = old.filter(|asset| !self.table.has(CsvColumn::Assets(asset.kind())));
-            let assets: Assets = kept.chain(&first.assets).cloned().collect();
+            let retained = old.filter(|asset| !self.table.has(CsvColumn::Assets(asset.kind())));
+            let assets: Assets = retained.chain(&first.assets).cloned().collect();
             if let Err(error) = edit.set_assets(first.organisation, assets) {
-                faults.push(RowError::new(first.line, error));
+                errors.push(RowError::new(first.line, error));
             }
         }
-        faults
+
+        errors
     }
 
+    /// Reports what the import changes, by comparing each listed account with its state before.
     fn report(&self, after: &AccountIndex) -> ImportReport {
         let dry_run = self.options.dry_run;
         let mut report = ImportReport { dry_run, ..ImportReport::default() };
-        let mut gained = BTreeMap::<&str, usize>::new();
-        for (account, listed) in self.listed.iter().filter_map(|(id, listed)| Some((after.get(id)?, listed))) {
+        let mut new_products = BTreeMap::<&str, usize>::new();
+
+        for (id, listed) in &self.listed {
+            let Some(account) = after.get(id) else { continue };
             let old = self.before.get(&account.id);
-            report.keys += usize::from(listed.key.is_some());
-            report.without_assets +=
-                usize::from(account.need_to_know && account.assets.is_none() && account.is_enabled());
+            if listed.key.is_some() {
+                report.keys += 1;
+            }
+            if account.need_to_know && account.assets.is_none() && account.is_enabled() {
+                report.without_assets += 1;
+            }
             match old {
                 Some(old) if old == account => {
                     report.unchanged += 1;
@@ -235,28 +283,40 @@ impl<'a> AccountImporter<'a> {
                 Some(_) => report.updated += 1,
                 None => report.created += 1,
             }
+
+            // Count how many accounts gain each product.
             let known = self.before.assets_of(&listed.organisation);
             for asset in listed.assets.iter().filter(|asset| !known.is_some_and(|known| known.has(asset))) {
                 if let Asset::Product(text) = asset {
-                    *gained.entry(text.as_str()).or_default() += 1;
+                    *new_products.entry(text.as_str()).or_default() += 1;
                 }
             }
+
+            // A dry run stores nothing, so it must not show new ids or keys.
+            let id = if dry_run && old.is_none() { None } else { Some(account.id.to_string()) };
+            let key = if dry_run { None } else { listed.key.as_ref().map(|key| key.reveal().to_owned()) };
             report.accounts.push(ImportedAccount {
                 line: listed.line,
                 created: old.is_none(),
-                id: (old.is_some() || !dry_run).then(|| account.id.to_string()),
+                id,
                 name: account.name.clone(),
                 organisation: account.organisation.name.clone(),
                 email: account.email.clone(),
-                key: listed.key.as_ref().filter(|_| !dry_run).map(|key| key.reveal().to_owned()),
+                key,
             });
         }
+
         report.accounts.sort_unstable_by_key(|account| account.line);
-        let mut gained = Vec::from_iter(gained);
-        gained.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
-        report.products = gained.into_iter().map(|(text, _)| text.to_owned()).collect();
+        let mut new_products = Vec::from_iter(new_products);
+        new_products.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
+        report.products = new_products.into_iter().map(|(text, _)| text.to_owned()).collect();
         report
     }
+}
+
+fn find_constituent(index: &AccountIndex, id: &AccountId) -> Option<Account> {
+    let account = index.get(id).filter(|account| account.is_constituent())?;
+    Some(Account::clone(account))
 }
 
 fn flag(text: &str) -> Result<bool, AccountError> {

@@ -45,7 +45,7 @@ impl AccountImportCell<'_> {
 }
 
 impl AccountImportTable {
-    /// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
+    /// Parses a table of accounts, leaving out the comma-separated columns in `ignored`.
     pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
         let table = read_rows(file, IMPORT_BYTES_MAX, |heading| CsvColumn::of_heading(heading).is_some())
             .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
@@ -54,28 +54,8 @@ impl AccountImportTable {
             AccountError::invalid(format!("nothing was imported: {reason}"))
         };
         let header = table.header.ok_or_else(no_header)?;
-        let ignored: Vec<String> = ignored.split(',').map(heading_key).filter(|key| !key.is_empty()).collect();
-        let mut columns = Vec::new();
-        let mut faults = Vec::new();
-        for (at, heading) in header.cells.iter().enumerate() {
-            let is_ignored = ignored.contains(&heading_key(heading));
-            let column = CsvColumn::of_heading(heading).filter(|_| !is_ignored);
-            let is_filled = || table.rows.iter().any(|row| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
-            let quoted = heading.escape_debug();
-            let reason = match column {
-                Some(CsvColumn::Assets(_)) => None,
-                Some(_) => columns.contains(&column).then(|| format!("duplicate column `{quoted}`")),
-                None if is_ignored || !is_filled() => None,
-                None if heading_key(heading).is_empty() => Some("unnamed column: name or delete it".to_owned()),
-                None => Some(format!(
-                    "unknown column `{quoted}`: leave it out with --ignore-column, or name it one of {}",
-                    COLUMNS.map(|(_, name)| name).join(", ")
-                )),
-            };
-            faults.extend(reason.map(|reason| RowError { line: header.line, column: Some(at + 1), reason }));
-            columns.push(column);
-        }
-        refuse(faults)?;
+        let columns = parse_header(&header, &table.rows, ignored)?;
+
         let table = Self { columns, rows: table.rows };
         let names_accounts =
             table.has(CsvColumn::Id) || table.has(CsvColumn::Name) || table.has(CsvColumn::Organisation);
@@ -100,11 +80,51 @@ impl AccountImportTable {
     }
 }
 
+/// Returns the meaning of each column, or `None` for one that is left out.
+///
+/// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
+fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<CsvColumn>>, AccountError> {
+    let ignored: Vec<String> = ignored.split(',').map(heading_key).filter(|key| !key.is_empty()).collect();
+    let mut columns = Vec::new();
+    let mut errors = Vec::new();
+
+    for (index, heading) in header.cells.iter().enumerate() {
+        let is_ignored = ignored.contains(&heading_key(heading));
+        let column = if is_ignored { None } else { CsvColumn::of_heading(heading) };
+
+        let quoted = heading.escape_debug();
+        let problem = match column {
+            // Assets of one kind may be spread over several columns.
+            Some(CsvColumn::Assets(_)) => None,
+            Some(_) if columns.contains(&column) => Some(format!("duplicate column `{quoted}`")),
+            Some(_) => None,
+            None if is_ignored || is_column_empty(rows, index) => None,
+            None if heading_key(heading).is_empty() => Some("unnamed column: name or delete it".to_owned()),
+            None => Some(format!(
+                "unknown column `{quoted}`: leave it out with --ignore-column, or name it one of {}",
+                COLUMNS.map(|(_, name)| name).join(", ")
+            )),
+        };
+        if let Some(reason) = problem {
+            errors.push(RowError { line: header.line, column: Some(index + 1), reason });
+        }
+        columns.push(column);
+    }
+
+    refuse(errors)?;
+    Ok(columns)
+}
+
+fn is_column_empty(rows: &[Row], index: usize) -> bool {
+    rows.iter().all(|row| row.cells.get(index).is_none_or(String::is_empty))
+}
+
 /// Returns an error that lists the first few `faults`, if there are any.
 pub(super) fn refuse(mut faults: Vec<RowError>) -> Result<(), AccountError> {
     if faults.is_empty() {
         return Ok(());
     }
+
     faults.sort_by_key(|fault| fault.line);
     let mut lines = vec!["nothing was imported".to_owned()];
     for RowError { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
@@ -112,6 +132,8 @@ pub(super) fn refuse(mut faults: Vec<RowError>) -> Result<(), AccountError> {
         lines.push(format!("line {line}{column}: {reason}"));
     }
     let more = faults.len().saturating_sub(FAULTS_LISTED_MAX);
-    lines.extend((more > 0).then(|| format!("and {more} more")));
+    if more > 0 {
+        lines.push(format!("and {more} more"));
+    }
     Err(AccountError::invalid(lines.join("\n  ")))
 }
