@@ -94,6 +94,7 @@ impl ControlClient {
     ) -> Result<io::Result<()>, ClientError> {
         let request = Request::get(path).header(HOST, "cresset").header(RANGE, format!("bytes={from}-"));
         let request = request.body(Full::<Bytes>::default()).map_err(ClientError::Request)?;
+
         block_on(async {
             let response = timeout(ANSWER_TIMEOUT, self.begin(request)).await.map_err(|_| ClientError::Silent)??;
             let mut body = response.into_body();
@@ -118,6 +119,7 @@ impl ControlClient {
         let (mut sender, connection) = handshake::<_, B>(TokioIo::new(stream)).await?;
         // The task ends when the runtime is dropped.
         cresset_tasks::spawn(connection);
+
         let response = sender.send_request(request).await?;
         if response.status().is_success() {
             return Ok(response);

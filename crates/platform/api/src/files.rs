@@ -14,13 +14,13 @@ use crate::command_error::CommandError;
 
 /// Reads a file, or standard input for `-`. Fails if it exceeds `bytes_max`.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
-    let at = |source| CommandError::file(path, source);
+    let file_error = |source| CommandError::file(path, source);
     let mut bytes = Vec::new();
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
     if path == Path::new("-") {
-        io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(at)?;
+        io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(file_error)?;
     } else {
-        File::open(path).map_err(at)?.take(limit).read_to_end(&mut bytes).map_err(at)?;
+        File::open(path).map_err(file_error)?.take(limit).read_to_end(&mut bytes).map_err(file_error)?;
     }
     if bytes.len() > bytes_max {
         return Err(CommandError::TooLong { path: path.to_owned(), bytes_max });
@@ -70,9 +70,10 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
 }
 
 fn write_as(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
-    let at = |source| CommandError::file(path, source);
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).map_err(at)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at)
+    let file_error = |source| CommandError::file(path, source);
+    let mut file =
+        OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).map_err(file_error)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(file_error)
 }
 
 /// Decodes a file's content to UTF-8.

@@ -29,7 +29,10 @@ pub fn of_arguments(values: &[String]) -> Result<Option<DerivationInputs>, Comma
 pub fn beside(file: &Path) -> Result<Option<DerivationInputs>, CommandError> {
     let list = list_of(file);
     // An unreadable list is an error, and must not be treated as absent.
-    list.symlink_metadata().is_ok().then(|| read_list(&list)).transpose()
+    if list.symlink_metadata().is_err() {
+        return Ok(None);
+    }
+    read_list(&list).map(Some)
 }
 
 /// Removes sidecar files from the files to publish. They name objects that a recipient may not be allowed to know about.

@@ -127,45 +127,48 @@ impl OperatorActionLog {
     }
 
     /// Blocks or unblocks a hub, or stops or resumes releases.
-    pub fn brake(&self, caller: Caller, order: EmergencyStopRequest) -> Result<EmergencyStopResponse, ServiceError> {
+    pub fn brake(&self, caller: Caller, request: EmergencyStopRequest) -> Result<EmergencyStopResponse, ServiceError> {
         let uid = caller.person()?;
         let at = self.log.now();
-        // Read first, because the hub starts to send them at once.
-        let mut missed = match order {
+
+        // List the missed updates before lifting a restriction, because the hub then starts to send them at once.
+        let mut missed = match request {
             EmergencyStopRequest::Unblock { .. } | EmergencyStopRequest::Start { .. } => self.missed_updates(),
             EmergencyStopRequest::Block { .. } | EmergencyStopRequest::Stop { .. } => Vec::new(),
         };
 
-        let (words, reason) = match order {
+        let (description, reason) = match request {
             EmergencyStopRequest::Block { hub, reason } => {
                 let hub = self.other_hub(&hub)?;
-                let order = OperatorDecision { uid, at, reason: reason_of(reason)? };
-                self.change_brake(|brake| brake.block(hub.id, order.clone()))?;
-                (format!("block {}", name(&hub)), order.reason)
+                let decision = OperatorDecision { uid, at, reason: reason_of(reason)? };
+                self.change_brake(|restrictions| restrictions.block(hub.id, decision.clone()))?;
+                (format!("block {}", name(&hub)), decision.reason)
             }
             EmergencyStopRequest::Unblock { hub, reason } => {
                 let hub = self.other_hub(&hub)?;
                 let reason = reason_of(reason)?;
-                if !self.change_brake(|brake| brake.unblock(&hub.id))? {
+                let was_blocked = self.change_brake(|restrictions| restrictions.unblock(&hub.id))?;
+                if !was_blocked {
                     return Err(ServiceError::usage(format!("{} is not blocked here", name(&hub)))
                         .hint("`cresset peers` shows the status of every hub"));
                 }
                 (format!("unblock {}", name(&hub)), reason)
             }
             EmergencyStopRequest::Stop { reason } => {
-                let order = OperatorDecision { uid, at, reason: reason_of(reason)? };
-                self.change_brake(|brake| brake.releases = Some(order.clone()))?;
-                ("stop releases".to_owned(), order.reason)
+                let decision = OperatorDecision { uid, at, reason: reason_of(reason)? };
+                self.change_brake(|restrictions| restrictions.releases = Some(decision.clone()))?;
+                ("stop releases".to_owned(), decision.reason)
             }
             EmergencyStopRequest::Start { reason } => {
                 let reason = reason_of(reason)?;
-                if self.change_brake(|brake| brake.releases.take())?.is_none() {
+                let lifted_stop = self.change_brake(|restrictions| restrictions.releases.take())?;
+                if lifted_stop.is_none() {
                     return Err(ServiceError::usage("releases are not stopped"));
                 }
                 ("start releases".to_owned(), reason)
             }
         };
-        self.record(OperatorActionRecord { order: words, by: OperatorAttribution { uid, reason, at: at.0 } });
+        self.record(OperatorActionRecord { order: description, by: OperatorAttribution { uid, reason, at: at.0 } });
 
         self.missed.refresh_states(&mut missed);
         Ok(self.stopped(missed))
@@ -269,6 +272,7 @@ pub fn warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
     if snapshot.roster.hub(me).is_some_and(|own| own.status != HubStatus::Active) {
         warnings.push("the roster does not list this hub as active: other hubs send it nothing".to_owned());
     }
+
     for (id, bar) in &snapshot.barred {
         let Some(hub) = snapshot.roster.hub(id).filter(|hub| hub.status == HubStatus::Active) else { continue };
         warnings.push(match bar {
@@ -279,6 +283,7 @@ pub fn warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
             _ => format!("{} is {bar}", name(hub)),
         });
     }
+
     if let Some(order) = &snapshot.stopped {
         warnings.push(format!("releases are stopped by {order}; `cresset release start` ends it"));
     }

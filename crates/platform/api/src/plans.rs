@@ -91,11 +91,13 @@ impl PlanApprovalService {
             check_size(&plan)?;
             return Ok(self.plan_answer(&plan, &approvals));
         };
+
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
         let fault = self.check_fit(native, &approved).err();
         if fault.is_some() {
             check_size(&approved.file)?;
         }
+
         let answer = self.plan_answer(&approved.file, &approvals);
         Ok(match fault {
             None => PlanResponse { fits: true, ..answer },
@@ -137,18 +139,22 @@ impl PlanApprovalService {
         })
     }
 
+    /// Records a user's approval of the plan in `file`, provided that `check_plan` accepts it. A second approval by
+    /// the same user changes nothing.
     fn approve_if(
         &self,
         user: u32,
         reason: String,
         file: &[u8],
-        fits: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
+        check_plan: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
     ) -> Result<PlanResponse, ServiceError> {
         let reason = if reason.trim().is_empty() { String::new() } else { reason_of(reason)? };
         let plan = self.publisher.read_plan(file)?;
         let digest = plan.digest();
         let until = until(&plan);
         let at = self.log.now();
+
+        // Check the plan as it would be with this approval, before anything is stored.
         let mut approvals = self.publisher.approvals(&digest)?;
         let is_new = approvals.iter().all(|approval| approval.by.user != user);
         if is_new {
@@ -156,13 +162,15 @@ impl PlanApprovalService {
             approvals.sort_by_key(|approval| approval.by.user);
         }
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
-        fits(&approved)?;
-        if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
-            let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
-            self.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;
+        check_plan(&approved)?;
+
+        if is_new && let Some(approval) = approvals.iter().find(|approval| approval.by.user == user) {
+            let is_expired = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
+            self.store.policies.put_approval(&digest, user, &codec::encode(approval), is_expired)?;
             let by = OperatorAttribution { uid: user, reason, at: at.0 };
             self.orders.record(OperatorActionRecord { order: format!("approve plan {digest}"), by });
         }
+
         Ok(PlanResponse { fits: true, ..self.plan_answer(&approved.file, &approvals) })
     }
 
@@ -182,25 +190,27 @@ impl PlanApprovalService {
         }
         let then = plan.roster_version;
         let now = roster.version();
-        (plan.roster != roster.digest())
-            .then(|| format!("it was made under roster version {then}, and {now} is in force"))
+        if plan.roster != roster.digest() {
+            return Some(format!("it was made under roster version {then}, and {now} is in force"));
+        }
+        None
     }
 
     fn plan_answer(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanResponse {
-        let word = |said: &PlanApproval| OperatorAttribution {
-            uid: said.by.user,
-            reason: said.reason.clone(),
-            at: said.by.at.0,
+        let to_attribution = |approval: &PlanApproval| OperatorAttribution {
+            uid: approval.by.user,
+            reason: approval.reason.clone(),
+            at: approval.by.at.0,
         };
         let inputs = plan.derived_from.as_ref().map(Vec::len).filter(|count| *count > 0);
-        let drawn = plan.objects.iter().map(|object| saved_plan_response(&self.publisher, object));
+        let planned = plan.objects.iter().map(|object| saved_plan_response(&self.publisher, object));
         PlanResponse {
             digest: plan.digest().to_string(),
             made: plan.made.0,
             until: until(plan).0,
             roster_version: plan.roster_version.0,
-            objects: drawn.map(|object| PublishedObject { inputs, ..object }).collect(),
-            approved_by: approvals.iter().map(word).collect(),
+            objects: planned.map(|object| PublishedObject { inputs, ..object }).collect(),
+            approved_by: approvals.iter().map(to_attribution).collect(),
             fits: false,
             outdated: self.outdated(plan),
         }

@@ -44,8 +44,10 @@ pub async fn read_as_account<T: Send + 'static>(
 
 /// Looks an account up by name or id. With `None`, returns the permissions of a person in the hub's own organisation.
 pub fn principal_of(context: &GatewayContext, account: Option<&str>) -> Result<Principal, ServiceError> {
-    let operator = || Ok(internal_principal("the operator", Client::new(ClientKind::Person)));
-    account.map_or_else(operator, |name| account_named(context, name))
+    match account {
+        Some(name) => account_named(context, name),
+        None => Ok(internal_principal("the operator", Client::new(ClientKind::Person))),
+    }
 }
 
 /// The identity under which a command or feature reads when it has no account. `name` determines its id in the access log.

@@ -14,7 +14,9 @@ pub fn list(affected: &[AffectedObject]) -> String {
         lines.push(format!("  {}.\n", clean(&object.summary())));
         lines.extend(object.objects.iter().take(IDS_MAX).map(|id| format!("    {}\n", clean(id))));
         let further = object.objects.len().saturating_sub(IDS_MAX);
-        lines.extend((further > 0).then(|| format!("    and {further} more; see --json\n")));
+        if further > 0 {
+            lines.push(format!("    and {further} more; see --json\n"));
+        }
     }
     lines.concat()
 }

@@ -34,7 +34,10 @@ impl Output {
 
     /// Prints a result as text or JSON.
     pub fn print<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) {
-        let mut out = serde_json::to_string_pretty(answer).ok().filter(|_| self.json).unwrap_or_else(|| text(answer));
+        let mut out = match serde_json::to_string_pretty(answer) {
+            Ok(json) if self.json => json,
+            _ => text(answer),
+        };
         if !out.ends_with('\n') {
             out.push('\n');
         }
@@ -72,7 +75,8 @@ pub fn bytes(count: u64) -> String {
         if rest < 10_240 && (unit != "B" || rest < 1_024) {
             break;
         }
-        (rest, unit) = (rest.div_ceil(1_024), next);
+        rest = rest.div_ceil(1_024);
+        unit = next;
     }
     format!("{rest} {unit}")
 }

@@ -57,6 +57,7 @@ pub fn text(answer: &PublishResponse) -> String {
 pub fn with_files(answer: &PublishResponse, files: &[FileOutcome]) -> String {
     let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
     out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
+
     for file in files.iter().filter(|file| file.error.is_none()) {
         let path = clean(&file.path);
         let format = file.format.unwrap_or_default();
@@ -67,6 +68,7 @@ pub fn with_files(answer: &PublishResponse, files: &[FileOutcome]) -> String {
         out.push_str(&format!("{}: NOT PUBLISHED: {}\n", clean(&file.path), clean(error)));
         out.extend(file.hint.iter().map(|hint| format!("  hint: {}\n", clean(hint))));
     }
+
     out.push_str(&totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
     out.push_str(&affected::unconfirmed(&answer.objects));
     out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
@@ -105,10 +107,12 @@ pub fn object(object: &PublishedObject) -> String {
         let title = format!("{}  version {}  unchanged", clean(&object.uuid), object.version);
         return format!("{title}\n  Feed {}: the hub has this edition already.\n", clean(&feed.name));
     }
+
     let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, counted(object.units, "unit"));
     if let Some(reason) = &object.refused {
         return format!("{title}  NOT PUBLISHED\n  {}\n", clean(&reason.replace('\n', "; ")));
     }
+
     let outcome = match (&object.release, object.views.is_empty()) {
         (Some(_), false) => "released",
         (Some(_), true) if object.not_released.is_some() => "stored at this hub only",
@@ -118,19 +122,24 @@ pub fn object(object: &PublishedObject) -> String {
     };
     let mut out = format!("{title}  {outcome}\n{}", consequences(object));
     out.push_str(&affected::list(&object.affected));
+
     let mut warnings = Table::new(2);
-    object.warnings.iter().for_each(|warning| warnings.row(["warning", warning]));
+    for warning in &object.warnings {
+        warnings.row(["warning", warning]);
+    }
     out.push_str(&warnings.render());
+
+    // Hubs that get the same result share one section.
     for (_, hubs) in alike(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
         let Some(first) = hubs.first() else { continue };
-        out += &format!("\n{}{}", heading(&hubs, first.released.len(), object.units, first.carrier), fates(first));
+        out.push('\n');
+        out.push_str(&heading(&hubs, first.released.len(), object.units, first.carrier));
+        out.push_str(&fates(first));
     }
-    let held = object.hubs.iter().flat_map(|hub| hub.held.iter());
-    let rules: BTreeMap<&str, &str> = held.map(|held| (held.rule.as_str(), held.words.as_str())).collect();
-    let mut table = Table::new(4);
-    rules.iter().for_each(|(rule, words)| table.row([rule, words]));
-    out.push_str(&table.section("Rules that held units back"));
+
+    out.push_str(&format_withholding_rules(object));
     out.push_str(&questions(object));
+
     out.push_str(&quality::text(&object.quality));
     if object.release.is_some() {
         out.push('\n');
@@ -139,29 +148,50 @@ pub fn object(object: &PublishedObject) -> String {
     out
 }
 
-/// Who is away, why nothing is released, what the operator overrode, and who has an earlier version. Not wrapped, so that commands can be
-/// copied.
+/// Explains each rule that held units back, once for all hubs.
+fn format_withholding_rules(object: &PublishedObject) -> String {
+    let held = object.hubs.iter().flat_map(|hub| hub.held.iter());
+    let rules: BTreeMap<&str, &str> = held.map(|held| (held.rule.as_str(), held.words.as_str())).collect();
+
+    let mut table = Table::new(4);
+    for (rule, explanation) in rules {
+        table.row([rule, explanation]);
+    }
+    table.section("Rules that held units back")
+}
+
+/// Formats the notes under an object's title: queued deliveries, why nothing is released, what the operator
+/// overrode, and who has an earlier version. The lines are not wrapped, so that commands can be copied.
 fn consequences(object: &PublishedObject) -> String {
     let verb = if object.release.is_some() { "is" } else { "would be" };
     let mut lines = Vec::from_iter(queued::describe(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
     if let Some(feed) = &object.feed {
         lines.push(format!("Feed {}: {} added, {} dropped, {} kept.", feed.name, feed.added, feed.dropped, feed.kept));
     }
-    if let Some(why) = &object.not_released {
-        lines.push(format!("No other hub gets it: {}.", why.reason));
-        lines.extend(why.command.iter().map(|command| match command.starts_with("cresset policy ") {
-            true => format!("To see what would release it: {command}"),
-            false => format!("To release it: {command}"),
-        }));
+
+    if let Some(unreleased) = &object.not_released {
+        lines.push(format!("No other hub gets it: {}.", unreleased.reason));
+        if let Some(command) = &unreleased.command {
+            if command.starts_with("cresset policy ") {
+                lines.push(format!("To see what would release it: {command}"));
+            } else {
+                lines.push(format!("To release it: {command}"));
+            }
+        }
     }
+
     lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
-    lines.extend(object.inputs.map(|count| format!("Derived from {}.", counted(count, "object"))));
+    if let Some(count) = object.inputs {
+        lines.push(format!("Derived from {}.", counted(count, "object")));
+    }
+
     if !object.superseded_at.is_empty() {
         let stop = if object.release.is_some() { "will stop" } else { "would stop" };
         let hubs = object.superseded_at.join(", ");
         lines.push(format!("It restricts earlier versions: {hubs} {stop} serving them on reading this hub's log."));
     }
     lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.summary(object))));
+
     lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
 }
 

@@ -11,6 +11,7 @@ pub(super) fn text(quality: &QualityFindings) -> String {
     let mut on_lists = Table::new(4);
     let mut benign = Table::new(4);
     let mut lacks = Table::new(4);
+
     for listed in &quality.listed {
         on_lists.row([&format!("#{}", listed.position), &listed.label, &format!("{}: {}", listed.list, listed.entry)]);
     }
@@ -21,6 +22,7 @@ pub(super) fn text(quality: &QualityFindings) -> String {
         let units = if lack.units.is_empty() { String::new() } else { format!(" ({})", ranges(&lack.units)) };
         lacks.row([&lack.what, &format!("{}{units}", lack.advice)]);
     }
+
     let more = if quality.guarded.len() > GUARDED_SHOWN_MAX { "    and more, which `--json` shows\n" } else { "" };
     on_lists.section("Likely false positives: these values are on warning lists")
         + &benign.section("Benign values: shared as context, but left out of block lists and detection streams")

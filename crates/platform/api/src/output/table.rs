@@ -31,16 +31,14 @@ impl Table {
         if self.rows.is_empty() { String::new() } else { format!("\n  {title}\n{}", self.render()) }
     }
 
-    /// All lines, each ending in a newline.
+    /// Renders the table with aligned columns. Each line ends in a newline.
     pub fn render(&self) -> String {
+        // Every column but the last is as wide as its widest cell. The last gets the rest of the terminal.
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..columns.saturating_sub(1)).map(width).collect();
-        let before_last = self.indent + widths.iter().map(|width| width + GAP).sum::<usize>();
-        let room = COLUMNS.saturating_sub(before_last).max(LAST_COLUMN_MIN);
+        let widths: Vec<usize> = (0..columns.saturating_sub(1)).map(|column| self.column_width(column)).collect();
+        let last_column_start = self.indent + widths.iter().map(|width| width + GAP).sum::<usize>();
+        let last_column_width = COLUMNS.saturating_sub(last_column_start).max(LAST_COLUMN_MIN);
+
         let mut out = String::new();
         for row in &self.rows {
             let mut line = " ".repeat(self.indent);
@@ -48,10 +46,12 @@ impl Table {
                 line.push_str(cell);
                 line.push_str(&" ".repeat(width + GAP - cell.chars().count().min(*width)));
             }
-            let last = row.get(widths.len()).map(String::as_str).unwrap_or_default();
-            for (number, piece) in wrap(last, room).iter().enumerate() {
+
+            // The last cell wraps, and its further lines are indented to its column.
+            let last_cell = row.get(widths.len()).map(String::as_str).unwrap_or_default();
+            for (number, piece) in wrap(last_cell, last_column_width).iter().enumerate() {
                 if number > 0 {
-                    line = " ".repeat(before_last);
+                    line = " ".repeat(last_column_start);
                 }
                 line.push_str(piece);
                 out.push_str(line.trim_end());
@@ -59,6 +59,11 @@ impl Table {
             }
         }
         out
+    }
+
+    fn column_width(&self, column: usize) -> usize {
+        let cells = self.rows.iter().filter_map(|row| row.get(column));
+        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     }
 }
 
@@ -93,12 +98,20 @@ pub fn ranges(positions: &[usize]) -> String {
             _ => spans.push((*position, *position)),
         }
     }
-    let word = |(from, to): &(usize, usize)| if from == to { format!("#{from}") } else { format!("#{from}-{to}") };
+
+    let format_span =
+        |(from, to): &(usize, usize)| if from == to { format!("#{from}") } else { format!("#{from}-{to}") };
     match spans.as_slice() {
         [first, second, .., last] if spans.len() > RANGES_MAX => {
-            format!("{},{},..,{} ({} units)", word(first), word(second), word(last), positions.len())
+            format!(
+                "{},{},..,{} ({} units)",
+                format_span(first),
+                format_span(second),
+                format_span(last),
+                positions.len()
+            )
         }
-        spans => spans.iter().map(word).collect::<Vec<_>>().join(","),
+        spans => spans.iter().map(format_span).collect::<Vec<_>>().join(","),
     }
 }
 
