@@ -53,6 +53,7 @@ fn text(source: &SourceStatus) -> String {
     rows.extend(added_after.iter().map(|time| ("read up to", time.clone())));
     rows.extend(rejections.iter().map(|line| ("rejected", line.clone())));
     rows.extend(target::problem_rows(error.as_ref()));
+
     let rows: String = rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", clean(value))).collect();
     format!("{}: {}\n{rows}", clean(&source.name), clean(url))
 }

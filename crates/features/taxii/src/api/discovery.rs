@@ -53,8 +53,8 @@ pub(super) async fn collections(State(server): Server, TaxiiRequest { caller, ..
     params(("collection" = String, Path, description = "The collection's id or alias.", example = "all")),
     responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn collection(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
-    Ok(respond(StatusCode::OK, &resource(&server.collection(&call.caller, &call.collection)?, &call.caller)))
+pub(super) async fn collection(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+    Ok(respond(StatusCode::OK, &resource(&server.collection(&request.caller, &request.collection)?, &request.caller)))
 }
 
 fn resource(collection: &Collection, caller: &Caller) -> Value {

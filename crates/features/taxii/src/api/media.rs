@@ -14,7 +14,7 @@ const TAXII: &str = "application/taxii+json";
 const STIX: &str = "application/stix+json";
 const JSON: &str = "application/json";
 
-pub(crate) const ERROR_FORMAT: ErrorFormat = ErrorFormat { prefix: "/taxii2", render };
+pub(crate) const ERROR_FORMAT: ErrorFormat = ErrorFormat { prefix: "/taxii2", render: render_error };
 
 #[derive(Serialize)]
 struct ErrorMessage<'e> {
@@ -66,6 +66,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TaxiiRequest {
             let message = format!("This server only responds with `{TAXII_MEDIA_TYPE}`.");
             return Err(HttpError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
+
         let path = RawPathParams::from_request_parts(parts, state).await;
         let path = path.map_err(|_| HttpError::bad_request("The path is not UTF-8."))?;
         let get = |name| path.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value).to_owned();
@@ -112,11 +113,12 @@ pub(super) fn respond_with(status: StatusCode, json: String) -> Response {
     (status, [(CONTENT_TYPE, TAXII_MEDIA_TYPE)], json).into_response()
 }
 
-fn render(error: &HttpError) -> Response {
+fn render_error(error: &HttpError) -> Response {
     let (status, description) = match error.is_unauthenticated() {
         true => (StatusCode::UNAUTHORIZED, "Send the API key as the password of any user, or as a bearer token."),
         false => (error.status(), error.message()),
     };
+
     let title = status.canonical_reason().unwrap_or("Error");
     let mut response = respond(status, &ErrorMessage { title, description, http_status: status.as_str().to_owned() });
     if error.is_unauthenticated() {

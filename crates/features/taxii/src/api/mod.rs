@@ -28,6 +28,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<TaxiiServerState>> {
         routes!(objects::versions),
         routes!(writes::status),
     ];
+
     let mut router = OpenApiRouter::new();
     for (schemas, paths, handlers) in all {
         for path in paths.paths.keys() {

@@ -85,8 +85,8 @@ struct ObjectMatchParams {
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn list(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
-    search(&server, call, envelope).await
+pub(super) async fn list(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+    search(&server, request, envelope).await
 }
 
 /// Lists the id, version and `date_added` of the collection's objects.
@@ -97,14 +97,14 @@ pub(super) async fn list(State(server): Server, call: TaxiiRequest) -> Result<Re
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn manifest(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn manifest(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     let record = |found: PagedObject<'_>| {
         let id = &found.object.id;
         let added = found.added.to_string();
         let media_type = format!("application/stix+json;version={}", found.object.spec_version);
         json!({ "id": id, "date_added": added, "version": found.version(), "media_type": media_type }).to_string()
     };
-    search(&server, call, move |page| respond(&page, "objects", page.objects().map(record))).await
+    search(&server, request, move |page| respond(&page, "objects", page.objects().map(record))).await
 }
 
 /// One object.
@@ -115,9 +115,9 @@ pub(super) async fn manifest(State(server): Server, call: TaxiiRequest) -> Resul
     params(ObjectPathParams, TaxiiPagingParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn one(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
-    let filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::last())?;
-    look_up(&server, call, filter, envelope).await
+pub(super) async fn one(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+    let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
+    look_up(&server, request, filter, envelope).await
 }
 
 /// The versions of an object.
@@ -128,26 +128,26 @@ pub(super) async fn one(State(server): Server, call: TaxiiRequest) -> Result<Res
     params(ObjectPathParams, TaxiiPagingParams),
     responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn versions(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
-    let mut filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?;
+pub(super) async fn versions(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+    let mut filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::all())?;
     filter.versions = VersionFilter::all();
-    let make = |page: CollectionPage| {
+    let render = |page: CollectionPage| {
         let mut seen = HashSet::new();
         let versions = page.objects().map(|found| found.version()).filter(|version| seen.insert(version.clone()));
         respond(&page, "versions", versions.map(|version| Value::from(version).to_string()))
     };
-    look_up(&server, call, filter, make).await
+    look_up(&server, request, filter, render).await
 }
 
 async fn search(
     server: &TaxiiServerState,
-    call: TaxiiRequest,
-    make: impl FnOnce(CollectionPage) -> Response + Send + 'static,
+    request: TaxiiRequest,
+    render: impl FnOnce(CollectionPage) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let collection = server.collection(&call.caller, &call.collection)?;
-    let filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::last())?;
-    let response = server.read(call.caller, collection, filter, make).await;
+    let collection = server.collection(&request.caller, &request.collection)?;
+    let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
+    let response = server.read(request.caller, collection, filter, render).await;
     pad_search(started).await;
     response
 }
@@ -155,16 +155,17 @@ async fn search(
 /// Looks up one object. If it exists but does not match the filter, the result is an empty page rather than 404.
 async fn look_up(
     server: &TaxiiServerState,
-    call: TaxiiRequest,
+    request: TaxiiRequest,
     filter: TaxiiFilter,
-    make: impl FnOnce(CollectionPage) -> Response + Send + 'static,
+    render: impl FnOnce(CollectionPage) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let collection = server.collection(&call.caller, &call.collection)?;
-    let filter = TaxiiFilter { ids: [call.id.clone()].into(), ..filter };
-    let make = |page: CollectionPage| (page.is_empty(), make(page));
-    let (is_empty, response) = server.read(call.caller.clone(), collection, filter, make).await?;
-    if is_empty && !server.has_object(&call).await? {
+    let collection = server.collection(&request.caller, &request.collection)?;
+    let filter = TaxiiFilter { ids: [request.id.clone()].into(), ..filter };
+
+    let render = |page: CollectionPage| (page.is_empty(), render(page));
+    let (is_empty, response) = server.read(request.caller.clone(), collection, filter, render).await?;
+    if is_empty && !server.has_object(&request).await? {
         pad_latency(started).await;
         return Err(not_found("object"));
     }
@@ -173,11 +174,11 @@ async fn look_up(
 
 impl TaxiiServerState {
     /// Whether the caller sees any version of the object that a path names.
-    pub(super) async fn has_object(&self, call: &TaxiiRequest) -> Result<bool, HttpError> {
+    pub(super) async fn has_object(&self, request: &TaxiiRequest) -> Result<bool, HttpError> {
         let any = TaxiiFilter::parse(None, VersionFilter::all())?;
-        let filter = TaxiiFilter { ids: [call.id.clone()].into(), limit: 1, ..any };
-        let collection = self.collection(&call.caller, &call.collection)?;
-        self.read(call.caller.clone(), collection, filter, |page| !page.is_empty()).await
+        let filter = TaxiiFilter { ids: [request.id.clone()].into(), limit: 1, ..any };
+        let collection = self.collection(&request.caller, &request.collection)?;
+        self.read(request.caller.clone(), collection, filter, |page| !page.is_empty()).await
     }
 }
 
@@ -197,6 +198,7 @@ fn respond(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl As
         json.push_str(item.as_ref());
     }
     json.push_str(if page.is_empty() { "}" } else { "]}" });
+
     let mut response = respond_with(StatusCode::OK, json);
     let added = |found: Option<PagedObject<'_>>| found.map(|found| found.added).or(page.next);
     let header = |time: UnixMicros| HeaderValue::try_from(time.to_string()).ok();

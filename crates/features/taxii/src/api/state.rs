@@ -44,27 +44,30 @@ impl TaxiiServerState {
         found.ok_or_else(|| not_found("collection"))
     }
 
-    /// Reads a page and renders it with `make` on a blocking thread. Prefetches the next pages' documents in the background.
+    /// Reads a page and renders it with `render` on a blocking thread. Prefetches the next pages' documents in the background.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         caller: Caller,
         collection: Collection,
         filter: TaxiiFilter,
-        make: impl FnOnce(CollectionPage) -> T + Send + 'static,
+        render: impl FnOnce(CollectionPage) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
         let library = self.library.clone();
         let account = caller.clone();
+
         read_as(&self.library.access, caller, OUTPUT, move |reader| {
             let page = StixReadSession::new(&library, reader)?.page(&collection, &filter)?;
+
             for &slot in &page.ahead {
                 let library = library.clone();
                 let access = library.access.clone();
                 let account = account.clone();
-                let open = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
+                let prefetch = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
                 // Errors are ignored here, and surface when a page reaches that document.
-                cresset_tasks::spawn(async move { read_as(&access, account, OUTPUT, open).await });
+                cresset_tasks::spawn(async move { read_as(&access, account, OUTPUT, prefetch).await });
             }
-            Ok(make(page))
+
+            Ok(render(page))
         })
         .await
     }

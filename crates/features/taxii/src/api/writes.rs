@@ -30,23 +30,28 @@ use crate::write::{ENVELOPE_BYTES_MAX, Envelope, StatusResource};
 )]
 pub(super) async fn add(
     State(server): Server,
-    call: TaxiiRequest,
+    request: TaxiiRequest,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpError> {
-    check_writable(&server, &call)?;
+    check_writable(&server, &request)?;
     check_content_type(&headers)?;
-    let arriving = server.arriving.of(call.caller.organisation.uuid).acquire_owned().await;
-    let permit = server.uploads.clone().acquire_owned().await;
+
+    // An organisation sends one envelope at a time, so that its slow clients cannot take all memory permits.
+    let transfer_permit = server.arriving.of(request.caller.organisation.uuid).acquire_owned().await;
+    let memory_permit = server.uploads.clone().acquire_owned().await;
     let body = read_body(body, ENVELOPE_BYTES_MAX).await?;
-    drop(arriving);
-    let caller = call.caller;
+    drop(transfer_permit);
+
+    let caller = request.caller;
     blocking(move || {
-        let _permit = permit;
+        // Hold the permit until the write ends, even if the client disconnects.
+        let _permit = memory_permit;
         let envelope = Envelope::parse(&body)?;
         if envelope.objects.is_empty() {
             return Err(HttpError::bad_request("invalid envelope: it has no `objects`"));
         }
+
         let receipt = server.writer.add(&caller, &envelope, None)?;
         Ok(respond(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
     })
@@ -61,9 +66,9 @@ pub(super) async fn add(
     params(("id" = String, Path, description = "Id of the status.")),
     responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
-pub(super) async fn status(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn status(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     blocking(move || {
-        let status = call.id.parse().map_or(Ok(None), |id| server.statuses.get(call.caller.id, id))?;
+        let status = request.id.parse().map_or(Ok(None), |id| server.statuses.get(request.caller.id, id))?;
         Ok(respond(StatusCode::OK, &status.ok_or_else(|| not_found("status"))?))
     })
     .await
@@ -78,13 +83,14 @@ pub(super) async fn status(State(server): Server, call: TaxiiRequest) -> Result<
     params(ObjectPathParams, VersionMatchParams),
     responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn delete(State(server): Server, call: TaxiiRequest) -> Result<Response, HttpError> {
-    check_writable(&server, &call)?;
+pub(super) async fn delete(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+    check_writable(&server, &request)?;
     let started = Instant::now();
     let shared = server.clone();
-    let caller = call.caller.clone();
-    let mut filter = TaxiiFilter::parse(call.query.as_deref(), VersionFilter::all())?;
-    filter.ids = [call.id.clone()].into();
+    let caller = request.caller.clone();
+    let mut filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::all())?;
+    filter.ids = [request.id.clone()].into();
+
     let conflict = |error: ServiceError| match error.kind {
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
         _ => error.into(),
@@ -92,7 +98,8 @@ pub(super) async fn delete(State(server): Server, call: TaxiiRequest) -> Result<
     if blocking(move || shared.writer.delete(&caller, &filter).map_err(conflict)).await? {
         return Ok(respond_with(StatusCode::OK, "{}".to_owned()));
     }
-    let error = match server.has_object(&call).await? {
+
+    let error = match server.has_object(&request).await? {
         true => HttpError::forbidden("This account's organisation has not added that version over TAXII."),
         false => not_found("object"),
     };
@@ -107,11 +114,11 @@ async fn blocking<T: Send + 'static>(
     cresset_tasks::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
 }
 
-fn check_writable(server: &TaxiiServerState, call: &TaxiiRequest) -> Result<(), HttpError> {
-    if server.collection(&call.caller, &call.collection)?.is_writable_by(&call.caller) {
+fn check_writable(server: &TaxiiServerState, request: &TaxiiRequest) -> Result<(), HttpError> {
+    if server.collection(&request.caller, &request.collection)?.is_writable_by(&request.caller) {
         return Ok(());
     }
-    Err(HttpError::forbidden(match call.caller.may_write() {
+    Err(HttpError::forbidden(match request.caller.may_write() {
         true => "This collection is read-only. Write to `all`: markings decide where else an object appears.",
         false => "This account is read-only. The hub's operator can allow it to contribute or publish.",
     }))

@@ -20,20 +20,20 @@ outbound_section! {
         /// File with the password for `user` or, without `user`, a bearer token or the whole `Authorization` value.
         pub key_file: Option<PathBuf>,
         /// The TLP of objects that state none.
-        #[serde(default, deserialize_with = "label")]
+        #[serde(default, deserialize_with = "deserialize_label")]
         pub label: Option<Tlp>,
         /// Seconds between polls; 0 to poll only on command.
-        #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+        #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
     }
     paths: key_file
 }
 
-fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::Error> {
+fn deserialize_label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::Error> {
     let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
     options.map(|options| options.label).map_err(serde::de::Error::custom)
 }
 
-const fn every() -> u64 {
+const fn default_interval_s() -> u64 {
     900
 }

@@ -19,6 +19,7 @@ use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::source_organisation;
 use cresset_hub::datasets::Dataset;
+use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
@@ -148,7 +149,8 @@ impl Poller {
         };
         // Ignore a read error here; the first poll will report it.
         if let Ok(SourceStatus { state, .. }) = poller.status() {
-            poller.handle.set_last_success(state.polled.filter(|_| state.error.is_none()));
+            let last_success = if state.error.is_none() { state.polled } else { None };
+            poller.handle.set_last_success(last_success);
         }
         poller
     }
@@ -188,107 +190,118 @@ impl Poller {
         // Take the interrupted poll's cursor, so that a cancelled poll restarts from the stored position.
         let mut interrupted = self.interrupted.lock().take();
         if from_start {
-            (state.added_after, state.resume, interrupted) = (None, None, None);
-        }
-        let mut pass = interrupted.unwrap_or_else(|| state.pass());
-        if pass.next.is_some() && self.hub.now().0.saturating_sub(pass.received) > NEXT_AGE_MAX_S {
+            state.added_after = None;
             state.resume = None;
-            pass = state.pass();
+            interrupted = None;
         }
+
+        let mut cursor = interrupted.unwrap_or_else(|| state.pass());
+        if cursor.next.is_some() && self.hub.now().0.saturating_sub(cursor.received) > NEXT_AGE_MAX_S {
+            state.resume = None;
+            cursor = state.pass();
+        }
+
         self.handle.set_problem(None);
-        let outcome = self.take_pages(&mut state, pass).await.map_err(|error| error.failure);
+        let outcome = self.take_pages(&mut state, cursor).await.map_err(|error| error.failure);
         state.error = outcome.as_ref().err().map(|failure| failure.problem.clone());
         state.polled = Some(self.hub.now().0);
         self.save(&state).map(|()| outcome)
     }
 
-    async fn take_pages(&self, state: &mut PollState, mut pass: PollCursor) -> Result<(), PollError> {
-        let is_resumed = pass.next.is_some();
-        let mut received = 0;
-        let mut fetched = self.fetch_pages(state, &mut pass, &mut received).await;
+    /// Fetches and publishes the pages from `cursor` on. After a failure, decides where the next poll continues.
+    async fn take_pages(&self, state: &mut PollState, mut cursor: PollCursor) -> Result<(), PollError> {
+        let is_resumed = cursor.next.is_some();
+        let mut pages_received = 0;
+        let mut outcome = self.fetch_pages(state, &mut cursor, &mut pages_received).await;
+
         // The `next` token may have expired, so retry without it.
-        if is_resumed && received == 0 && fetched.as_ref().is_err_and(|error| error.cause == PollErrorKind::Rejected) {
+        let is_rejected = outcome.as_ref().is_err_and(|error| error.cause == PollErrorKind::Rejected);
+        if is_resumed && pages_received == 0 && is_rejected {
             state.resume = None;
-            pass = state.pass();
-            fetched = self.fetch_pages(state, &mut pass, &mut received).await;
+            cursor = state.pass();
+            outcome = self.fetch_pages(state, &mut cursor, &mut pages_received).await;
         }
-        let Err(error) = fetched else {
+
+        let Err(error) = outcome else {
             state.failing_since = None;
-            return self.store(state, &mut pass).await;
+            return self.store(state, &mut cursor).await;
         };
+
         let now = self.hub.now().0;
-        let since = *state.failing_since.get_or_insert(now);
-        let is_overdue = error.cause != PollErrorKind::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
+        let failing_since = *state.failing_since.get_or_insert(now);
+        let is_overdue =
+            error.cause != PollErrorKind::Throttled && now >= failing_since.saturating_add(INCOMPLETE_WAIT_S);
         // A STIX report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
-        if is_overdue && received > 0 {
-            self.store(state, &mut pass).await?;
+        if is_overdue && pages_received > 0 {
+            self.store(state, &mut cursor).await?;
         }
+
+        // Keep the cursor, with its unpublished pages, only if it is safe to repeat the failed request.
         let can_resume = match error.cause {
             PollErrorKind::Throttled => true,
             // After a long outage, a token may point to another place in a collection that has changed.
             PollErrorKind::Unavailable | PollErrorKind::Rejected => {
-                pass.is_repeatable() && (received > 0 || !is_overdue)
+                cursor.is_repeatable() && (pages_received > 0 || !is_overdue)
             }
             PollErrorKind::PositionLost => false,
         };
         if can_resume {
-            *self.interrupted.lock() = Some(pass);
+            *self.interrupted.lock() = Some(cursor);
         } else {
             state.resume = None;
         }
         Err(error)
     }
 
-    /// Stores each full batch, and leaves the last one to the caller. `received` counts pages.
+    /// Fetches pages until the server has no more. Stores each full batch, and leaves the last one to the caller.
     async fn fetch_pages(
         &self,
         state: &mut PollState,
-        pass: &mut PollCursor,
-        received: &mut usize,
+        cursor: &mut PollCursor,
+        pages_received: &mut usize,
     ) -> Result<(), PollError> {
         let remote = RemoteCollection::new(&self.config)?;
-        while *received < PAGES_MAX {
-            let page = remote.page(pass.after, pass.next.as_deref()).await?;
-            *received += 1;
-            if !pass.batch.has_room_for(&page) {
-                self.store(state, pass).await?;
+        while *pages_received < PAGES_MAX {
+            let page = remote.page(cursor.after, cursor.next.as_deref()).await?;
+            *pages_received += 1;
+            if !cursor.batch.has_room_for(&page) {
+                self.store(state, cursor).await?;
             }
-            if !pass.advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))? {
+
+            let has_more = cursor.advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))?;
+            if !has_more {
                 return Ok(());
             }
-            pass.received = self.hub.now().0;
-            if let Some(time) = pass.gap.take() {
-                let gap = format!(
+            cursor.received = self.hub.now().0;
+
+            if let Some(time) = cursor.gap.take() {
+                let warning = format!(
                     "objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`"
                 );
-                self.handle.set_problem(Some(Problem::new(&gap)));
-                state.note([gap].into_iter());
+                self.handle.set_problem(Some(Problem::new(&warning)));
+                state.note([warning].into_iter());
             }
         }
+
         Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 
     /// Stores the batch's objects as one document, then saves the polling position.
-    async fn store(&self, state: &mut PollState, pass: &mut PollCursor) -> Result<(), PollError> {
-        let pages = std::mem::take(&mut pass.batch).pages;
+    async fn store(&self, state: &mut PollState, cursor: &mut PollCursor) -> Result<(), PollError> {
+        let pages = std::mem::take(&mut cursor.batch).pages;
         if pages.is_empty() {
             return Ok(());
         }
+
         let writer = self.writer.clone();
         let account = self.account();
         let label = self.config.label;
-        let work = move || {
-            let mut all = Envelope { more: false, next: None, objects: Vec::new() };
-            let mut seen = HashSet::new();
-            for page in &pages {
-                all.objects.extend(Envelope::parse(page)?.objects.into_iter().filter(|raw| seen.insert(raw.get())));
-            }
-            writer.add(&account, &all, label)
-        };
-        let receipt = cresset_tasks::spawn_blocking(work).await;
-        let receipt = receipt.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
-        state.count(&receipt.map_err(|error| PollErrorKind::PositionLost.error(quote(&error.message)))?);
-        (state.added_after, state.resume) = pass.position();
+        let task = cresset_tasks::spawn_blocking(move || writer.add(&account, &merge_pages(&pages)?, label));
+        let outcome = task.await.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
+        let receipt = outcome.map_err(|error| PollErrorKind::PositionLost.error(quote(&error.message)))?;
+
+        state.count(&receipt);
+        (state.added_after, state.resume) = cursor.position();
         self.save(state).map_err(|error| PollErrorKind::PositionLost.of(&error))
     }
 
@@ -302,4 +315,14 @@ impl Poller {
     fn save(&self, state: &PollState) -> Result<(), StoreError> {
         self.states.set(&self.config.name, &serde_json::to_vec(state).unwrap_or_default())
     }
+}
+
+/// Parses the pages into one envelope, without the objects that they repeat.
+fn merge_pages(pages: &[Vec<u8>]) -> Result<Envelope<'_>, ServiceError> {
+    let mut merged = Envelope { more: false, next: None, objects: Vec::new() };
+    let mut seen = HashSet::new();
+    for page in pages {
+        merged.objects.extend(Envelope::parse(page)?.objects.into_iter().filter(|raw| seen.insert(raw.get())));
+    }
+    Ok(merged)
 }

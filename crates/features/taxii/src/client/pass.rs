@@ -73,7 +73,7 @@ impl PollCursor {
     /// The position to store once the batch is stored.
     pub(super) fn position(&self) -> (Option<String>, Option<PollResumePoint>) {
         let text = |time: Timestamp| format!("{time:.6}");
-        let next = self.next.clone().filter(|_| self.next_is_position);
+        let next = if self.next_is_position { self.next.clone() } else { None };
         let resume = next.map(|next| PollResumePoint { next, latest: self.latest.map(text), received: self.received });
         (self.after.map(text), resume)
     }
@@ -86,30 +86,42 @@ impl PollCursor {
     /// Adds a page to the batch and moves past it; `false` after the last one.
     pub(super) fn advance(&mut self, page: RemotePage) -> Result<bool, &'static str> {
         let RemotePage { body, objects, more, next, first, last } = page;
+
+        // If the server reuses one `next` token for all pages, a loop can only be detected by repeated content.
         let mut hasher = DefaultHasher::new();
         body.hash(&mut hasher);
-        // If the server reuses one `next` token for all pages, a loop can only be detected by repeated content.
-        if self.previous.replace(hasher.finish()) == self.previous {
+        let page_hash = hasher.finish();
+        if self.previous.replace(page_hash) == Some(page_hash) {
             return Err("the server sends the same page again and again");
         }
+
         self.batch.objects += objects;
         self.batch.bytes += body.len();
         self.batch.pages.push(body);
         self.latest = self.latest.max(last);
+
         if !more {
-            (self.after, self.next) = (self.after.max(self.latest), None);
+            // The next poll starts after the latest time seen.
+            self.after = self.after.max(self.latest);
+            self.next = None;
         } else if next.is_some() {
+            // The server pages by token. One that never changes names a session, not a position.
             self.next_is_position = self.next.is_some() && self.next != next;
             self.next = next;
         } else if last > self.after {
-            // The next page may have more objects with the last timestamp, so overlap by 1 µs unless that would repeat this page.
+            // The server pages by time. The next page may have more objects with the last timestamp, so overlap by 1 µs
+            // unless that would repeat this page.
             let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
             let progresses = first.is_some() && first < last && overlap > self.after;
-            self.gap = last.filter(|_| first == last && objects > 1);
-            (self.after, self.next) = (if progresses { overlap } else { last }, None);
+            self.after = if progresses { overlap } else { last };
+            self.next = None;
+
+            // If the whole page has one timestamp, further objects with that time cannot be requested.
+            self.gap = if first == last && objects > 1 { last } else { None };
         } else {
             return Err("the server has more objects, but sends neither `next` nor a later time");
         }
+
         Ok(more)
     }
 }

@@ -78,6 +78,7 @@ impl RemotePage {
                 PollErrorKind::Rejected.error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes"))
             );
         }
+
         let horizon = Timestamp::now().as_second() + CLOCK_SKEW_MAX_S;
         let time = |name: &str| {
             let time: Timestamp = headers.get(name)?.to_str().ok()?.parse().ok()?;
@@ -103,6 +104,7 @@ impl RemoteCollection {
         })
     }
 
+    /// Fetches one page. If the server asks for a short pause, waits and tries again, up to `WAITS_MAX` times.
     pub(super) async fn page(&self, after: Option<Timestamp>, next: Option<&str>) -> Result<RemotePage, PollError> {
         let query = query(after, next);
         let mut waits = 0;
@@ -111,17 +113,19 @@ impl RemoteCollection {
             if let Some(value) = &self.authorization {
                 request = request.header(AUTHORIZATION, value);
             }
+
             let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
             let response = response.map_err(|error| PollErrorKind::Unavailable.of(&error))?;
             if response.status.is_success() {
                 return block_in_place(|| RemotePage::parse(response));
             }
+
             let error = error_of(&response);
-            let is_short = error.cause == PollErrorKind::Throttled && waits < WAITS_MAX;
-            let Some(pause) = error.failure.retry_after.filter(|pause| is_short && *pause <= WAIT_MAX) else {
-                return Err(error);
-            };
-            tokio::time::sleep(pause).await;
+            let may_retry = error.cause == PollErrorKind::Throttled && waits < WAITS_MAX;
+            match error.failure.retry_after {
+                Some(pause) if may_retry && pause <= WAIT_MAX => tokio::time::sleep(pause).await,
+                _ => return Err(error),
+            }
             waits += 1;
         }
     }
@@ -140,6 +144,7 @@ fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
         (None, Some(_)) => return Err("`user` needs a `key_file` with its password".to_owned()),
         (None, None) => return Ok(None),
     };
+
     let key = std::fs::read_to_string(path).map_err(|error| format!("cannot read `{}`: {error}", path.display()))?;
     let key = key.trim();
     let value = match &config.user {
@@ -147,17 +152,26 @@ fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
         None if key.contains(' ') => key.to_owned(),
         None => format!("Bearer {key}"),
     };
-    let value = HeaderValue::try_from(value).ok().filter(|_| !key.is_empty());
-    let mut value = value.ok_or_else(|| format!("`{}` must hold a key on one line", path.display()))?;
+
+    let mut value = match HeaderValue::try_from(value) {
+        Ok(header) if !key.is_empty() => header,
+        _ => return Err(format!("`{}` must hold a key on one line", path.display())),
+    };
     value.set_sensitive(true);
     Ok(Some(value))
 }
 
+/// Turns a server's error response into a poll error, with a hint for the operator.
 fn error_of(response: &OutboundResponse) -> PollError {
-    let error =
-        serde_json::from_slice::<Value>(response.body.get(..1 << 16).unwrap_or(&response.body)).unwrap_or_default();
-    let text = ["description", "title"].iter().find_map(|key| error.get(key)?.as_str());
-    let text = text.map(|text| format!(": {}", quote(text))).unwrap_or_default();
+    // Quote the TAXII error message, if there is one within the first 64 KiB.
+    let body = response.body.get(..1 << 16).unwrap_or(&response.body);
+    let error = serde_json::from_slice::<Value>(body).unwrap_or_default();
+    let description = ["description", "title"].iter().find_map(|key| error.get(key)?.as_str());
+    let text = match description {
+        Some(description) => format!(": {}", quote(description)),
+        None => String::new(),
+    };
+
     let hint = match response.status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             Some("check `user` and `key_file`, or `certificate` and `key`")
@@ -169,6 +183,7 @@ fn error_of(response: &OutboundResponse) -> PollError {
         StatusCode::TOO_MANY_REQUESTS => Some("the next poll continues at this page"),
         _ => None,
     };
+
     let pause = retry_after(&response.headers);
     let cause = match response.status.as_u16() {
         429 => PollErrorKind::Throttled,
@@ -176,6 +191,7 @@ fn error_of(response: &OutboundResponse) -> PollError {
         401 | 403 | 408 | 502..=504 => PollErrorKind::Unavailable,
         _ => PollErrorKind::Rejected,
     };
+
     let message = format!("the server returned {}{text}", response.status);
     let problem = Problem { message, hint: hint.map(str::to_owned) };
     PollError { cause, failure: ConnectorFailure { problem, retry_after: pause } }

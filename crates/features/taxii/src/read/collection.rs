@@ -34,12 +34,14 @@ impl Collection {
         let ceilings = [("clear", Tlp::Clear), ("green", Tlp::Green), ("amber", Tlp::Amber)].map(|(name, tlp)| {
             new(format!("tlp-{name}"), format!("Up to {}", tlp.label()), CollectionScope::UpTo(tlp))
         });
+
         let membership = hub.membership();
         let is_listed = |id| !account.is_constituent() || account.groups.contains(&id);
         let groups = membership.groups.values().filter(|group| is_listed(group.id)).map(|group| {
             let title = format!("Sharing group {}", group.name);
             new(format!("group-{}", group.id), title, CollectionScope::Group(group.id))
         });
+
         [all].into_iter().chain(ceilings).chain(groups).collect()
     }
 

@@ -68,6 +68,7 @@ impl<'a> StixReadSession<'a> {
         if let Some(document) = self.open.get(&holder.slot.document) {
             return Ok(Some(document.clone()));
         }
+
         let _opening = self.library.opening.enter([holder.slot.document].into());
         let document =
             self.reader.derive(&holder.handle, |shown| StixDocumentView::of(&self.library.formats, shown.view()))?;
@@ -109,7 +110,8 @@ impl<'a> StixReadSession<'a> {
         let terms: Vec<SearchTerm> = ids.map(term_of).collect();
         let mut all = Vec::with_capacity(terms.len());
         for documents in self.library.access.candidates_each(&terms)? {
-            all.push(self.visible(documents.filter(|found| found.len() <= HOLDERS_MAX).into_iter().flatten())?);
+            let candidates = documents.filter(|found| found.len() <= HOLDERS_MAX).unwrap_or_default();
+            all.push(self.visible(candidates)?);
         }
         Ok(all)
     }
@@ -120,6 +122,7 @@ impl<'a> StixReadSession<'a> {
         let query = Query { terms: vec![vec![SearchTerm::Element(uuid)]], ..Query::default() };
         let indexed = self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid));
         let mut documents = indexed.collect::<Result<Vec<_>, _>>()?;
+
         let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
         documents.extend(hint.filter(|document| !documents.contains(document)));
         self.visible(documents)
@@ -129,7 +132,10 @@ impl<'a> StixReadSession<'a> {
         let mut holders = VisibleDocuments::new();
         for document in documents {
             if !self.known.contains_key(&document) {
-                let holder = self.library.timeline.slot(&document)?.map_or(Ok(None), |slot| self.holder(slot))?;
+                let holder = match self.library.timeline.slot(&document)? {
+                    Some(slot) => self.holder(slot)?,
+                    None => None,
+                };
                 self.known.insert(document, holder.map(Rc::new));
             }
             holders.extend(self.known.get(&document).cloned().flatten());
@@ -142,7 +148,9 @@ impl<'a> StixReadSession<'a> {
     /// restricted. Only the owner's copies count, so nobody can hide an object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
-        (holder, document, position): (&VisibleDocument, &Arc<StixDocumentView>, usize),
+        holder: &VisibleDocument,
+        document: &Arc<StixDocumentView>,
+        position: usize,
         others: &[Rc<VisibleDocument>],
         versions: &VersionFilter,
         collection: &Collection,
@@ -151,37 +159,47 @@ impl<'a> StixReadSession<'a> {
         let added = holder.slot.added(position);
         let version = object.time.unwrap_or_else(|| added.timestamp());
         let Some(rivals) = self.rivals(holder, object, others)? else { return Ok(false) };
-        let mut rivals = rivals.iter().map(Rc::as_ref);
-        let mut compared: Vec<&VisibleDocument> =
-            [holder].into_iter().chain(rivals.by_ref().take(COMPARED_MAX)).collect();
-        compared.extend(rivals.next_back().filter(|_| versions.first));
+
+        // To bound the cost, compare only with the newest rivals, and with the oldest if the first version is requested.
+        let mut compared = vec![holder];
+        compared.extend(rivals.iter().take(COMPARED_MAX).map(Rc::as_ref));
+        if versions.first && rivals.len() > COMPARED_MAX {
+            compared.extend(rivals.last().map(Rc::as_ref));
+        }
+
         let mut has_older = false;
         let mut has_newer = false;
         for other in compared {
             let is_holder = std::ptr::eq(other, holder);
             let opened = if is_holder { Some(document.clone()) } else { self.open(other)? };
             if let Some(opened) = &opened {
-                // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
-                let is_stricter = |copy: &ServedStixObject| !is_holder && copy.marking.tlp > object.marking.tlp;
-                let counts = |(_, copy): &(usize, &ServedStixObject)| is_holder || collection.includes(&copy.marking);
-                if let Some((position, copy)) = opened.with_version(&object.id, object.time).next_back().filter(counts)
-                {
-                    let is_later = other.slot.added(position) > added && !is_stricter(copy);
+                let is_relevant =
+                    |(_, copy): &(usize, &ServedStixObject)| is_holder || collection.includes(&copy.marking);
+
+                // Of several copies of the same version, only one is served.
+                let same_version = opened.with_version(&object.id, object.time).next_back().filter(is_relevant);
+                if let Some((copy_position, copy)) = same_version {
+                    // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
+                    let is_stricter = !is_holder && copy.marking.tlp > object.marking.tlp;
+                    let is_later = other.slot.added(copy_position) > added && !is_stricter;
                     let is_wider =
                         copy.marking.tlp < object.marking.tlp && content_hash(&copy.json) == content_hash(&object.json);
                     if is_later || is_wider {
                         return Ok(false);
                     }
                 }
-                let oldest = opened.with_id(&object.id).next().filter(counts);
-                let newest = opened.with_id(&object.id).next_back().filter(counts);
+
+                let oldest = opened.with_id(&object.id).next().filter(is_relevant);
+                let newest = opened.with_id(&object.id).next_back().filter(is_relevant);
                 has_older |= oldest.is_some_and(|(_, oldest)| oldest.time < object.time);
                 has_newer |= newest.is_some_and(|(_, newest)| newest.time > object.time);
             }
+
             if !versions.select(version, has_older, has_newer) {
                 return Ok(false);
             }
         }
+
         Ok(true)
     }
 }

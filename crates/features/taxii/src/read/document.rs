@@ -54,6 +54,7 @@ impl StixDocumentView {
         let uuid = view.share().uuid;
         let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "cannot convert an object to STIX");
         let converted = to_stix(formats, view).inspect_err(warn).ok()?.objects;
+
         let indexed: HashSet<ObjectUuid> = view.units().iter().filter_map(|unit| unit.uuid).chain([uuid]).collect();
         let object = |StixObject { id, spec_version, version, marking, json, .. }| ServedStixObject {
             is_derived: uuid_of(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
@@ -65,8 +66,10 @@ impl StixDocumentView {
             json: json.into(),
         };
         let objects: Vec<ServedStixObject> = converted.into_iter().map(object).collect();
+
         let mut by_id: Vec<usize> = (0..objects.len()).collect();
         by_id.sort_by_key(|position| objects.get(*position).map(|object| (&object.id, object.time)));
+
         let text = |one: &ServedStixObject| one.id.len() + one.json.len() + one.version.as_deref().map_or(0, str::len);
         let bytes = objects.iter().map(|one| size_of::<ServedStixObject>() + size_of::<usize>() + text(one)).sum();
         Some(Self { objects, by_id, bytes })

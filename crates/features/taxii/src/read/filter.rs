@@ -70,26 +70,24 @@ impl TaxiiFilter {
     pub(crate) fn parse(query: Option<&str>, versions: VersionFilter) -> Result<Self, HttpError> {
         let mut after = UnixMicros::default();
         let mut limit = LIMIT_DEFAULT;
-        let [mut ids, mut types, mut spec_versions, mut named] = <[BTreeSet<String>; 4]>::default();
+        let mut ids = BTreeSet::new();
+        let mut types = BTreeSet::new();
+        let mut spec_versions = BTreeSet::new();
+        let mut version_names = BTreeSet::new();
         let mut properties = PropertyFilters::default();
+
         for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
             let values = value.split(',').map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned);
             match &*name {
                 // Clients send empty parameters for what they do not use.
                 _ if value.is_empty() => {}
                 "added_after" => after = after.max(timestamp("added_after", &value)?.into()),
-                "next" => {
-                    let invalid = || HttpError::bad_request("Invalid `next`: pass the value of the previous page.");
-                    after = after.max(UnixMicros::from_key(&value).ok_or_else(invalid)?);
-                }
-                "limit" => {
-                    let invalid = || HttpError::bad_request("Invalid `limit`: expected a number above zero.");
-                    limit = value.parse().ok().filter(|limit| *limit > 0).ok_or_else(invalid)?;
-                }
+                "next" => after = after.max(parse_next(&value)?),
+                "limit" => limit = parse_limit(&value)?,
                 "match[id]" => ids.extend(values),
                 "match[type]" => types.extend(values),
                 "match[spec_version]" => spec_versions.extend(values),
-                "match[version]" => named.extend(values),
+                "match[version]" => version_names.extend(values),
                 other => {
                     if let Some(field) = other.strip_prefix("match[").and_then(|rest| rest.strip_suffix(']')) {
                         properties.add(field, &value)?;
@@ -97,10 +95,13 @@ impl TaxiiFilter {
                 }
             }
         }
-        if ids.len() + types.len() + spec_versions.len() + named.len() + properties.values > VALUES_MAX {
+
+        let value_count = ids.len() + types.len() + spec_versions.len() + version_names.len() + properties.values;
+        if value_count > VALUES_MAX {
             return Err(HttpError::bad_request(format!("The filters have more than {VALUES_MAX} values.")));
         }
-        let versions = if named.is_empty() { versions } else { VersionFilter::parse(&named)? };
+
+        let versions = if version_names.is_empty() { versions } else { VersionFilter::parse(&version_names)? };
         Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions, properties })
     }
 
@@ -111,5 +112,17 @@ impl TaxiiFilter {
             && has(&self.types, object.type_name())
             && has(&self.spec_versions, object.spec_version)
             && self.properties.accept(object)
+    }
+}
+
+fn parse_next(text: &str) -> Result<UnixMicros, HttpError> {
+    UnixMicros::from_key(text)
+        .ok_or_else(|| HttpError::bad_request("Invalid `next`: pass the value of the previous page."))
+}
+
+fn parse_limit(text: &str) -> Result<usize, HttpError> {
+    match text.parse() {
+        Ok(limit) if limit > 0 => Ok(limit),
+        _ => Err(HttpError::bad_request("Invalid `limit`: expected a number above zero.")),
     }
 }

@@ -18,14 +18,16 @@ impl StixReadSession<'_> {
         holders: &[Rc<VisibleDocument>],
     ) -> Result<Option<VisibleDocuments>, StoreError> {
         let others: VisibleDocuments =
-            holders.iter().filter(|it| it.slot.document != holder.slot.document).cloned().collect();
+            holders.iter().filter(|other| other.slot.document != holder.slot.document).cloned().collect();
         let publisher = if others.is_empty() { None } else { self.seniority.owner(&holder.slot.document)? };
         let Some(publisher) = publisher else { return Ok(Some(others)) };
+
         let owner = if is_owned(&object.id, object.time) { self.owner_of(&object.id, holders)? } else { None };
-        let Some(owner) = owner else { return Ok(Some(self.partition(others, |by| by == publisher)?.0)) };
-        let (entitled, _) = self.partition(others, |by| by.may_change(owner))?;
+        let Some(owner) = owner else { return Ok(Some(self.partition(others, |author| author == publisher)?.0)) };
+
+        let (entitled, _) = self.partition(others, |author| author.may_change(owner))?;
         let is_served = publisher.may_change(owner) || self.has_copy(&entitled, object)?;
-        Ok(is_served.then_some(entitled))
+        Ok(if is_served { Some(entitled) } else { None })
     }
 
     /// Moves the id owner's documents to the front, so that others cannot crowd them out of a truncated list.
@@ -46,24 +48,33 @@ impl StixReadSession<'_> {
         Ok(false)
     }
 
+    /// Finds the owner of a STIX id: the most senior publisher among `holders`, the documents that have the id.
+    /// Returns `None` unless there are several.
     fn owner_of(&mut self, id: &str, holders: &[Rc<VisibleDocument>]) -> Result<Option<Owner>, StoreError> {
-        let Some(element) = uuid_of(id).filter(|_| holders.len() > 1) else { return Ok(None) };
+        if holders.len() <= 1 {
+            return Ok(None);
+        }
+        let Some(element) = uuid_of(id) else { return Ok(None) };
         if let Some(known) = self.owners.get(id) {
             return Ok(*known);
         }
+
         let documents: Vec<_> = holders.iter().rev().map(|holder| holder.slot.document).collect();
         let ranked = self.seniority.rank(&element, &documents)?;
-        let is_contested = ranked.iter().any(|(_, by)| ranked.first().is_some_and(|(_, first)| first != by));
+        let is_contested =
+            ranked.iter().any(|(_, publisher)| ranked.first().is_some_and(|(_, first)| first != publisher));
+
         let mut owner = None;
-        for (document, by) in ranked.into_iter().take(COMPARED_MAX) {
+        for (document, publisher) in ranked.into_iter().take(COMPARED_MAX) {
             // The index also finds documents in which the id is hidden from the reader.
             if let Some(holder) = holders.iter().find(|holder| holder.slot.document == document)
                 && (!is_contested || self.has_id(holder, id)?)
             {
-                owner = Some(by);
+                owner = Some(publisher);
                 break;
             }
         }
+
         self.owners.insert(id.to_owned(), owner);
         Ok(owner)
     }

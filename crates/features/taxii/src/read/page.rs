@@ -70,9 +70,12 @@ impl CollectionPage {
         if !self.texts.insert(self.texts.hasher().hash_one(json)) {
             return false;
         }
+
         // Never split objects with the same `date_added` across pages, or a client paging by time would miss some.
         let end = self.objects.last().map(|(.., last)| *last).filter(|last| *last != added);
-        self.next = end.filter(|_| self.objects.len() >= limit || self.bytes > PAGE_BYTES_MAX);
+
+        let is_full = self.objects.len() >= limit || self.bytes > PAGE_BYTES_MAX;
+        self.next = if is_full { end } else { None };
         if self.next.is_none() {
             self.bytes += json.len();
             self.objects.push((document.clone(), position, added));
@@ -103,7 +106,11 @@ impl StixReadSession<'_> {
         let mut after = search.filter.after;
         loop {
             let slots = self.library.timeline.after(after)?;
-            let Some(last) = slots.last().filter(|_| !self.reader.is_cancelled()) else { return Ok(()) };
+            let Some(last) = slots.last() else { return Ok(()) };
+            if self.reader.is_cancelled() {
+                return Ok(());
+            }
+
             after = last.last;
             for (number, slot) in slots.iter().enumerate() {
                 let Some(holder) = self.holder(*slot)? else { continue };
@@ -142,6 +149,7 @@ impl StixReadSession<'_> {
             by_date.extend(holders.iter().map(|holder| (holder.slot.last, holder.clone())));
             search.by_id.insert(id, holders);
         }
+
         for (_, holder) in by_date.range(after.plus(1)..) {
             if search.page.next.is_none() {
                 self.add_document(holder, search)?;
@@ -157,16 +165,16 @@ impl StixReadSession<'_> {
         id: &str,
         holders: VisibleDocuments,
     ) -> Result<VisibleDocuments, StoreError> {
-        let mut kept = VisibleDocuments::new();
+        let mut selected = VisibleDocuments::new();
         for holder in holders {
-            if kept.len() < COMPARED_MAX
+            if selected.len() < COMPARED_MAX
                 && let Some(document) = self.open(&holder)?
                 && document.with_id(id).any(|(_, copy)| collection.includes(&copy.marking))
             {
-                kept.push(holder);
+                selected.push(holder);
             }
         }
-        Ok(kept)
+        Ok(selected)
     }
 
     /// Checks the index, to avoid opening a STIX document that has none of the requested types.
@@ -188,47 +196,74 @@ impl StixReadSession<'_> {
         }
     }
 
-    fn add_document(&mut self, holder: &VisibleDocument, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
-        let PageBuilder { collection, filter, by_id, page, began } = search;
+    /// Adds a document's matching objects to the page, until the page is full.
+    fn add_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+        let PageBuilder { collection, filter, by_id, page, began } = builder;
         let Some(document) = self.open(holder)? else { return Ok(()) };
+
         let slot = holder.slot;
         let start = holder.slot.position_after(filter.after);
         let objects = document.objects.iter().enumerate().skip(start);
-        let mut wanted = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
-        let mut is_red = false;
+        let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
+
+        let mut has_red_object = false;
         while page.next.is_none() {
+            // One more than fits, to learn whether there is a next page.
             let room = filter.limit.saturating_sub(page.objects.len()) + 1;
-            let batch: Vec<(usize, &ServedStixObject)> = wanted.by_ref().take(room.max(LOOKUPS_MIN)).collect();
+            let batch: Vec<(usize, &ServedStixObject)> = matching.by_ref().take(room.max(LOOKUPS_MIN)).collect();
             if batch.is_empty() {
                 break;
             }
-            let mut looked_up = match by_id.is_empty() {
-                true => self.holders_each(batch.iter().map(|(_, object)| &*object.id))?,
-                false => Vec::new(),
-            };
-            // Converted documents are not compared with each other: many events share a galaxy cluster, and each would be converted.
-            for holders in looked_up.iter_mut().filter(|_| !slot.is_stix) {
-                holders.retain(|other| other.slot.is_stix || other.slot.document == slot.document);
-            }
-            for (number, (position, object)) in batch.into_iter().enumerate() {
-                let others = looked_up.get(number).or_else(|| by_id.get(&*object.id)).map_or(&[][..], Vec::as_slice);
-                if page.next.is_none()
-                    && self.is_selected((holder, &document, position), others, &filter.versions, collection)?
-                    && page.push(&document, position, slot.added(position), filter.limit)
-                {
-                    is_red |= object.marking.tlp == Tlp::Red;
-                    if object.is_derived || !slot.is_stix {
-                        self.remember_ids(object, &document, slot.document);
-                    }
+
+            // If the filter names ids, the other documents that have them are in `by_id` already.
+            let batch_documents =
+                if by_id.is_empty() { self.find_documents_to_compare(&batch, slot)? } else { Vec::new() };
+
+            for (index, (position, object)) in batch.into_iter().enumerate() {
+                if page.next.is_some() {
+                    break;
+                }
+
+                let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
+                let others = documents.map(Vec::as_slice).unwrap_or_default();
+                let is_added = self.is_selected(holder, &document, position, others, &filter.versions, collection)?
+                    && page.push(&document, position, slot.added(position), filter.limit);
+                if !is_added {
+                    continue;
+                }
+
+                has_red_object |= object.marking.tlp == Tlp::Red;
+                if object.is_derived || !slot.is_stix {
+                    self.remember_ids(object, &document, slot.document);
                 }
             }
         }
-        if is_red {
+
+        if has_red_object {
             self.reader.record(AccessAction::Read, &slot.document)?;
         }
+
+        // If the search has taken too long, end the page here and let the client ask for the rest.
         if page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
             page.next = Some(slot.added(document.objects.len() - 1));
         }
         Ok(())
+    }
+
+    /// For each object of a batch from the document in `slot`, finds the documents that may have other copies of it.
+    fn find_documents_to_compare(
+        &mut self,
+        batch: &[(usize, &ServedStixObject)],
+        slot: TimelineSlot,
+    ) -> Result<Vec<VisibleDocuments>, StoreError> {
+        let mut documents = self.holders_each(batch.iter().map(|(_, object)| &*object.id))?;
+
+        // Converted documents are not compared with each other: many events share a galaxy cluster, and each would be converted.
+        if !slot.is_stix {
+            for holders in &mut documents {
+                holders.retain(|other| other.slot.is_stix || other.slot.document == slot.document);
+            }
+        }
+        Ok(documents)
     }
 }

@@ -121,6 +121,7 @@ impl PropertyFilters {
             wanted.insert(property.parse(&name, text)?);
             self.values += 1;
         }
+
         // Also match the unsplit text: a name or pattern may contain a comma, which clients encode like a separator.
         if matches!(property, MatchProperty::TopLevel(_) | MatchProperty::Nested(_)) {
             wanted.insert(Operand::Text(list.to_lowercase()));
@@ -152,6 +153,7 @@ fn condition(field: &str) -> Option<(MatchProperty, Comparison)> {
         Some((name, "lte")) => (name, Comparison::AtMost),
         _ => (field, Comparison::Equal),
     };
+
     let find = |names: &[&'static str]| names.iter().copied().find(|known| known.eq_ignore_ascii_case(name));
     let ordered = find(&INTEGERS).map(MatchProperty::Integer).or(find(&TIMES).map(MatchProperty::Time));
     let property = match name {

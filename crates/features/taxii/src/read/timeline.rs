@@ -119,20 +119,26 @@ impl Timeline {
         let page = self.access.resume_feed(&position.cursor, CHANGES_PAGE)?.next_page()?;
         let cursor = self.access.encode_cursor(page.next)?;
         let changed = page.objects();
-        let mut changes = TimelineWrites::new();
-        let released = self.ended_embargoes(&mut changes)?;
-        if cursor == position.cursor && changes.is_empty() {
+
+        let mut writes = TimelineWrites::new();
+        let released = self.ended_embargoes(&mut writes)?;
+        if cursor == position.cursor && writes.is_empty() {
             return Ok(false);
         }
+
+        // Load the rows of all changed documents in advance.
         let slots = self.rows.prefetch(changed.iter().map(by_document));
         let mut seen = BTreeSet::new();
         let _prefetch = slots.and(self.access.prefetch(&changed));
+
         for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
-            self.place(document, released.contains(document), &mut position.end, &mut changes)?;
+            self.place(document, released.contains(document), &mut position.end, &mut writes)?;
         }
+
+        // The new position is stored together with the slots.
         position.cursor = cursor;
-        changes.push((POSITION.to_owned(), Some(codec::encode(&position))));
-        self.rows.apply(changes)?;
+        writes.push((POSITION.to_owned(), Some(codec::encode(&position))));
+        self.rows.apply(writes)?;
         Ok(page.more || !released.is_empty())
     }
 
@@ -156,35 +162,44 @@ impl Timeline {
         document: &ObjectUuid,
         is_released: bool,
         end: &mut UnixMicros,
-        changes: &mut TimelineWrites,
+        writes: &mut TimelineWrites,
     ) -> Result<(), StoreError> {
-        let before = self.slot(document)?;
+        let old_slot = self.slot(document)?;
         let live = self.access.live_version(document)?;
-        let placed = before.map(|slot| (slot.version, slot.leaf));
-        if !is_released && placed == live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index)) {
+        let slot_entry = old_slot.map(|slot| (slot.version, slot.leaf));
+        let live_entry = live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index));
+        if !is_released && slot_entry == live_entry {
             return Ok(());
         }
+
         // A revocation only removes values from an earlier document, so its objects keep their dates.
-        if let Some((slot, live)) = before.zip(live.as_ref()).filter(|_| !is_released)
+        if !is_released
+            && let Some(slot) = old_slot
+            && let Some(live) = &live
             && slot.version < live.handle.object.version
             && self.access.added_with(&live.handle)? <= slot.version
         {
             let object = live.handle.object;
-            let row = codec::encode(&TimelineSlot { version: object.version, leaf: object.index, ..slot });
-            let names = [format!("{BY_DATE}{}", slot.last.key()), by_document(document)];
-            changes.extend(names.map(|name| (name, Some(row.clone()))));
+            write_slot(document, &TimelineSlot { version: object.version, leaf: object.index, ..slot }, writes);
             return Ok(());
         }
-        changes.extend(before.map(|slot| (format!("{BY_DATE}{}", slot.last.key()), None)));
-        let row = live.as_ref().map(|live| {
-            let slot = self.slot_after(*end, live);
-            *end = slot.last;
-            changes.push((format!("{BY_DATE}{}", slot.last.key()), Some(codec::encode(&slot))));
-            codec::encode(&slot)
-        });
-        changes.push((by_document(document), row));
-        if let Some(ends) = live.and_then(|live| live.embargo_ends) {
-            changes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
+
+        // A write without a value deletes the row.
+        if let Some(slot) = old_slot {
+            writes.push((date_key(&slot), None));
+        }
+        let Some(live) = live else {
+            writes.push((by_document(document), None));
+            return Ok(());
+        };
+
+        let new_slot = self.slot_after(*end, &live);
+        *end = new_slot.last;
+        write_slot(document, &new_slot, writes);
+
+        // Schedule another slot for when the embargo ends.
+        if let Some(ends) = live.embargo_ends {
+            writes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
         }
         Ok(())
     }
@@ -212,6 +227,17 @@ impl Timeline {
     fn row<T: Encode<()> + for<'b> Decode<'b, ()>>(&self, name: &str) -> Result<Option<T>, StoreError> {
         self.rows.get(name)?.as_deref().map(decode).transpose()
     }
+}
+
+/// Stores a slot under its date and under its document.
+fn write_slot(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut TimelineWrites) {
+    let row = codec::encode(slot);
+    writes.push((date_key(slot), Some(row.clone())));
+    writes.push((by_document(document), Some(row)));
+}
+
+fn date_key(slot: &TimelineSlot) -> String {
+    format!("{BY_DATE}{}", slot.last.key())
 }
 
 fn by_document(document: &ObjectUuid) -> String {

@@ -49,29 +49,40 @@ enum PostedStatus {
 impl TaxiiWriter {
     /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
     /// without a TLP. On error, nothing is stored.
-    pub(crate) fn add(&self, by: &Account, envelope: &Envelope<'_>, label: Option<Tlp>) -> Result<AddObjectsResult> {
+    pub(crate) fn add(
+        &self,
+        account: &Account,
+        envelope: &Envelope<'_>,
+        label: Option<Tlp>,
+    ) -> Result<AddObjectsResult> {
         let request = Arc::new(());
-        let reader = self.library.access.reader(by.principal(), OUTPUT, Arc::downgrade(&request));
+        let reader = self.library.access.reader(account.principal(), OUTPUT, Arc::downgrade(&request));
         let requested = UnixMicros::now().to_string();
+
+        // Each check moves the objects that it refuses to `failures`, and the others go on.
         let (objects, failures) = envelope.validate(&requested);
-        let mut admission = EnvelopeValidation { objects, failures, label };
-        self.note_new_ids(&mut admission.objects)?;
-        self.refuse_withdrawn(&reader, &mut admission)?;
-        let needs_review = self.refuse_foreign(by, &reader, &mut admission)?;
-        let by = &Account { publishes: by.publishes && !needs_review, ..by.clone() };
-        let mut attempt = self.add_valid(by, &reader, &admission);
+        let mut validation = EnvelopeValidation { objects, failures, label };
+        self.note_new_ids(&mut validation.objects)?;
+        self.refuse_withdrawn(&reader, &mut validation)?;
+        let needs_review = self.refuse_foreign(account, &reader, &mut validation)?;
+
+        // Only the format's parser finds some errors. If it does, drop the objects at fault and try once more.
+        let account = &Account { publishes: account.publishes && !needs_review, ..account.clone() };
+        let mut attempt = self.add_valid(account, &reader, &validation);
         if is_invalid(&attempt) {
-            self.refuse_invalid(&mut admission);
-            attempt = self.add_valid(by, &reader, &admission);
+            self.refuse_invalid(&mut validation);
+            attempt = self.add_valid(account, &reader, &validation);
         }
+
+        // If the rest is still invalid as a whole, every object fails with that reason.
         let receipt = match attempt {
             Err(error) if error.kind == ErrorKind::Invalid => {
-                admission.refuse(|_| Some(&error.message));
+                validation.refuse(|_| Some(&error.message));
                 AddObjectsResult::default()
             }
             attempt => attempt?,
         };
-        Ok(AddObjectsResult { requested, failures: admission.failures, ..receipt })
+        Ok(AddObjectsResult { requested, failures: validation.failures, ..receipt })
     }
 
     /// Flags the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
@@ -104,38 +115,53 @@ impl TaxiiWriter {
         if suspects.is_empty() {
             return Ok(());
         }
+
         let unknown: BTreeSet<&str> = self.unknown(reader, &suspects, true)?.into_iter().collect();
         causes.retain(|json, _| unknown.contains(json));
         self.refuse_with_dependents(admission, |object| causes.get(object.json).map(String::as_str))
     }
 
+    /// Stores the validated objects as one document, unless the account can already read all of them.
     fn add_valid(
         &self,
-        by: &Account,
+        account: &Account,
         reader: &Reader<'_>,
         admission: &EnvelopeValidation<'_>,
     ) -> Result<AddObjectsResult> {
         let objects = admission.objects.as_slice();
         let label = admission.label;
-        let novelty = self.compare(reader, objects, label.is_some())?;
-        let of_kind = |is_wanted: fn(PostedStatus) -> bool| {
-            objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)
-        };
-        let added: Vec<ObjectStatusDetail> = of_kind(|novelty| novelty != PostedStatus::Known).cloned().collect();
-        let known = of_kind(|novelty| novelty == PostedStatus::Known).cloned().collect();
+        let statuses = self.compare(reader, objects, label.is_some())?;
+
+        let mut added = Vec::new();
+        let mut known = Vec::new();
+        let mut changed = BTreeSet::new();
+        for (object, status) in objects.iter().zip(&statuses) {
+            match status {
+                PostedStatus::Known => known.push(object.detail.clone()),
+                PostedStatus::New => added.push(object.detail.clone()),
+                PostedStatus::Changed => {
+                    added.push(object.detail.clone());
+                    changed.insert(object.detail.id.as_str());
+                }
+            }
+        }
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
-        let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != PostedStatus::Known).collect();
+
+        // The document repeats the known objects on which the markings of the new ones depend.
+        let is_new: Vec<bool> = statuses.iter().map(|status| *status != PostedStatus::Known).collect();
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
-        let draft = self.draft_of(&by.organisation.uuid, &with_context(objects, &is_new), intake)?;
-        let owner = DocumentOwnerRecord { organisation: by.organisation.uuid, account: by.id };
-        let release = if by.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview };
-        let kept = self.store(by, owner, &draft, release)?;
-        tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
-        let changed = of_kind(|novelty| novelty == PostedStatus::Changed).map(|detail| detail.id.as_str()).collect();
-        let note = self.finish(by, reader, &draft, &changed, &added);
-        let note = note.or(kept.map(|reason| format!("Published at this hub only: {reason}.")));
+        let draft = self.draft_of(&account.organisation.uuid, &with_context(objects, &is_new), intake)?;
+
+        let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
+        let release = if account.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview };
+        let unreleased_reason = self.store(account, owner, &draft, release)?;
+        tracing::info!(account = %account.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
+
+        let warning = self.finish(account, reader, &draft, &changed, &added);
+        let note = warning.or(unreleased_reason.map(|reason| format!("Published at this hub only: {reason}.")));
+
         let document = Some(draft.uuid.hyphenated());
         Ok(AddObjectsResult { document, added, known, note, ..AddObjectsResult::default() })
     }
@@ -143,7 +169,7 @@ impl TaxiiWriter {
     /// Logs the new document, and withdraws the versions that it restricts. It is stored already, so an error becomes a warning.
     fn finish(
         &self,
-        by: &Account,
+        author: &Account,
         reader: &Reader<'_>,
         draft: &DraftBundle,
         changed: &BTreeSet<&str>,
@@ -156,9 +182,10 @@ impl TaxiiWriter {
         if let Err(error) = record(&draft.uuid) {
             tracing::error!(%error, "cannot write to the access log");
         }
+
         let added = added.iter().map(|detail| detail.id.as_str()).collect();
-        let error = self.restrict(by, reader, draft, changed, &added).err()?;
-        tracing::warn!(account = %by.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
+        let error = self.restrict(author, reader, draft, changed, &added).err()?;
+        tracing::warn!(account = %author.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
         let cause = if error.kind == ErrorKind::Invalid { &error.message } else { "delete it" };
         Some(format!("An earlier version may still be served: {cause}."))
     }
@@ -174,6 +201,8 @@ impl TaxiiWriter {
         Ok(novelty.filter(|(_, novelty)| *novelty != PostedStatus::Known).map(|(object, _)| object.json).collect())
     }
 
+    /// Returns for each posted object whether it is new, changes an object that the reader sees, or is identical to
+    /// one.
     fn compare(
         &self,
         reader: &Reader<'_>,
@@ -181,12 +210,17 @@ impl TaxiiWriter {
         is_labelled: bool,
     ) -> Result<Vec<PostedStatus>, StoreError> {
         let mut session = StixReadSession::new(&self.library, reader)?;
+
+        // Look up all ids at once. The result has no entries for the objects that cannot be stored.
         let stored = objects.iter().filter(|object| object.may_be_stored);
-        let mut found = session.holders_each(stored.map(|object| object.detail.id.as_str()))?.into_iter();
-        let mut all = Vec::with_capacity(objects.len());
+        let mut documents_by_object = session.holders_each(stored.map(|object| object.detail.id.as_str()))?.into_iter();
+
+        let mut statuses = Vec::with_capacity(objects.len());
         for object in objects {
-            let holders = if object.may_be_stored { found.next().unwrap_or_default() } else { Vec::new() };
-            let mut novelty = PostedStatus::New;
+            let holders =
+                if object.may_be_stored { documents_by_object.next().unwrap_or_default() } else { Vec::new() };
+
+            let mut status = PostedStatus::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };
                 let ObjectStatusDetail { id, version, .. } = &object.detail;
@@ -194,16 +228,18 @@ impl TaxiiWriter {
                 let copies = document.with_version(id, version.parse().ok()).chain(document.with_version(id, None));
                 let mut copies = copies.take(COPIES_MAX).map(|(_, copy)| copy);
                 if copies.any(|copy| is_same(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default)) {
-                    novelty = PostedStatus::Known;
+                    status = PostedStatus::Known;
                     break;
                 }
+
                 if document.with_id(id).next().is_some() {
-                    novelty = PostedStatus::Changed;
+                    status = PostedStatus::Changed;
                 }
             }
-            all.push(novelty);
+
+            statuses.push(status);
         }
-        Ok(all)
+        Ok(statuses)
     }
 }
 
@@ -218,12 +254,15 @@ pub(super) fn is_invalid<T>(result: &Result<T>) -> bool {
 /// Whether two JSON texts are the same object, ignoring a marking that the hub added to the stored one.
 fn is_same(posted: &str, stored: &str, is_labelled: bool) -> bool {
     const MARKINGS: &str = "object_marking_refs";
-    let parse = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).ok();
+    if posted == stored {
+        return true;
+    }
+
+    let parse = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text);
+    let Ok(posted) = parse(posted) else { return false };
+    let Ok(mut stored) = parse(stored) else { return false };
+    if is_labelled && !posted.contains_key(MARKINGS) {
+        stored.remove(MARKINGS);
+    }
     posted == stored
-        || parse(posted).zip(parse(stored)).is_some_and(|(posted, mut stored)| {
-            if is_labelled && !posted.contains_key(MARKINGS) {
-                stored.remove(MARKINGS);
-            }
-            posted == stored
-        })
 }

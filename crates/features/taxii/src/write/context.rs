@@ -9,29 +9,56 @@ use super::envelope::PostedObject;
 /// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
 /// relationship endpoints, containers and victims.
 pub(super) fn with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) -> Vec<&'e str> {
+    // Select the new objects. Index the known ones by their own id, and by the ids that they restrict.
     let mut known = HashMap::<&str, Vec<usize>>::new();
-    let mut kept = BTreeSet::new();
+    let mut selected = BTreeSet::new();
     let mut restrictors = HashMap::<String, Vec<usize>>::new();
     for (position, (object, is_new)) in objects.iter().zip(is_new).enumerate() {
         if *is_new {
-            kept.insert(position);
+            selected.insert(position);
         } else {
             known.entry(&object.detail.id).or_default().push(position);
-            restricted_by(object.json).into_iter().for_each(|id| restrictors.entry(id).or_default().push(position));
+            for id in restricted_by(object.json) {
+                restrictors.entry(id).or_default().push(position);
+            }
         }
     }
-    let mut unread: Vec<usize> = kept.iter().copied().collect();
-    while let Some(object) = unread.pop().and_then(|position| objects.get(position)) {
-        unread.extend(restrictors.remove(&object.detail.id).into_iter().flatten().filter(|at| kept.insert(*at)));
+
+    // Add the known objects that restrict a selected one, directly or through others.
+    let mut to_visit: Vec<usize> = selected.iter().copied().collect();
+    while let Some(position) = to_visit.pop()
+        && let Some(object) = objects.get(position)
+    {
+        for restrictor in restrictors.remove(&object.detail.id).unwrap_or_default() {
+            if selected.insert(restrictor) {
+                to_visit.push(restrictor);
+            }
+        }
     }
-    unread.extend(&kept);
-    while let Some(object) = unread.pop().filter(|_| !known.is_empty()).and_then(|position| objects.get(position)) {
-        // Normalise the JSON, because an escape sequence could hide an id from this search.
-        let json =
-            serde_json::from_str::<Value>(object.json).map_or_else(|_| object.json.to_owned(), |json| json.to_string());
-        unread.extend(json.split('"').filter_map(|text| known.remove(text)).flatten().filter(|at| kept.insert(*at)));
+
+    // Add the known objects whose id occurs as a string in a selected one.
+    to_visit.extend(&selected);
+    while !known.is_empty()
+        && let Some(position) = to_visit.pop()
+        && let Some(object) = objects.get(position)
+    {
+        let json = normalise_json(object.json);
+        for referenced in json.split('"').filter_map(|text| known.remove(text)).flatten() {
+            if selected.insert(referenced) {
+                to_visit.push(referenced);
+            }
+        }
     }
-    kept.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
+
+    selected.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
+}
+
+/// Writes the JSON anew, because an escape sequence could hide an id from a search of the text.
+fn normalise_json(json: &str) -> String {
+    match serde_json::from_str::<Value>(json) {
+        Ok(value) => value.to_string(),
+        Err(_) => json.to_owned(),
+    }
 }
 
 /// The ids that an object contains, or names as a victim.
@@ -43,7 +70,12 @@ fn restricted_by(json: &str) -> Vec<String> {
         relationship_type: Option<String>,
         target_ref: Option<String>,
     }
+
     let Ok(object) = serde_json::from_str::<References>(json) else { return Vec::new() };
     let is_attack = matches!(object.relationship_type.as_deref(), Some("targets" | "compromises"));
-    object.object_refs.into_iter().chain(object.target_ref.filter(|_| is_attack)).collect()
+    let mut ids = object.object_refs;
+    if is_attack {
+        ids.extend(object.target_ref);
+    }
+    ids
 }

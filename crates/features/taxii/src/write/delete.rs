@@ -27,14 +27,52 @@ struct OwnedStixDocument {
     pending: Option<(PendingLocation, DraftBundle)>,
 }
 
+/// The objects of a new document, as possible successors of earlier versions.
+struct Successors<'a> {
+    document: &'a StixDocumentView,
+    /// The ids that the document adds. Its other objects are only context.
+    ids: &'a BTreeSet<&'a str>,
+    /// The (document, id) pairs of earlier copies that keep their marking.
+    unaffected: BTreeSet<(ObjectUuid, ObjectUuid)>,
+}
+
+impl Successors<'_> {
+    fn restricts_any(&self, earlier: &OwnedStixDocument) -> bool {
+        earlier.shown.objects.iter().any(|old| self.restricts(earlier, old))
+    }
+
+    /// Whether `old`, an object of `earlier`, now has a stricter TLP.
+    fn restricts(&self, earlier: &OwnedStixDocument, old: &ServedStixObject) -> bool {
+        self.has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
+            && !uuid_of(&old.id).is_some_and(|id| self.unaffected.contains(&(earlier.uuid, id)))
+    }
+
+    fn corrects(&self, old: &ServedStixObject) -> bool {
+        self.has_successor(old, is_corrected)
+    }
+
+    fn has_successor(&self, old: &ServedStixObject, test: fn(&ServedStixObject, &ServedStixObject) -> bool) -> bool {
+        self.ids.contains(&*old.id)
+            && self.document.with_id(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
+    }
+}
+
+#[derive(serde::Deserialize)]
+struct StixIdAndVersion {
+    id: String,
+    modified: Option<String>,
+    created: Option<String>,
+}
+
 impl TaxiiWriter {
     /// Deletes the versions of an object that the account's organisation has added and the filter selects; `false` if there are none.
-    pub(crate) fn delete(&self, by: &Account, filter: &TaxiiFilter) -> Result<bool> {
+    pub(crate) fn delete(&self, account: &Account, filter: &TaxiiFilter) -> Result<bool> {
         let request = Arc::new(());
-        let reader = self.library.access.reader(by.principal(), OUTPUT, Arc::downgrade(&request));
+        let reader = self.library.access.reader(account.principal(), OUTPUT, Arc::downgrade(&request));
         let _deleting = self.deleting.lock();
         let ids = filter.ids.iter().map(String::as_str).collect();
-        let own = self.own_documents(by, &reader, &ids, &ids)?;
+        let own = self.own_documents(account, &reader, &ids, &ids)?;
+
         let objects = own.iter().flat_map(|own| &own.shown.objects);
         let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
         let is_deleted = |object: &ServedStixObject| {
@@ -42,43 +80,48 @@ impl TaxiiWriter {
             let has_newer = times.last() != Some(&object.time);
             filter.accepts(object) && object.time.is_none_or(|time| filter.versions.select(time, has_older, has_newer))
         };
-        self.remove(by, &own, |_, object| is_deleted(object), Class::Error, "an object was deleted over TAXII")
+        self.remove(account, &own, |_, object| is_deleted(object), Class::Error, "an object was deleted over TAXII")
     }
 
     /// Withdraws the organisation's earlier versions of objects that a new document marks with a stricter TLP, revokes or corrects.
     /// The hub does this itself for published documents, so this only matters while either document is pending.
     pub(super) fn restrict(
         &self,
-        by: &Account,
+        account: &Account,
         reader: &Reader<'_>,
         new: &DraftBundle,
         changed: &BTreeSet<&str>,
         added: &BTreeSet<&str>,
     ) -> Result<()> {
-        let none = BTreeSet::new();
-        let changed = if self.publisher.known_versions(&new.uuid)?.is_empty() { changed } else { &none };
+        let no_ids = BTreeSet::new();
+        let is_pending = self.publisher.known_versions(&new.uuid)?.is_empty();
+        let changed = if is_pending { changed } else { &no_ids };
+
         // Most additions affect no earlier version, so avoid taking the lock.
-        if changed.is_empty() && self.pending(by, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid) {
+        if changed.is_empty() && self.pending(account, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid) {
             return Ok(());
         }
+
         let marked = self.preview(new, &[])?;
         let _deleting = self.deleting.lock();
-        let mut own = self.own_documents(by, reader, changed, added)?;
-        own.retain(|own| own.uuid != new.uuid);
-        let has_successor = |old: &ServedStixObject, test: fn(&ServedStixObject, &ServedStixObject) -> bool| {
-            added.contains(&*old.id) && marked.with_id(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
+        let mut earlier = self.own_documents(account, reader, changed, added)?;
+        earlier.retain(|document| document.uuid != new.uuid);
+        let successors =
+            Successors { document: &marked, ids: added, unaffected: self.unaffected_copies(new, &earlier)? };
+
+        // A stricter TLP is the graver reason, so it decides the class of all withdrawals.
+        let has_stricter_tlp = earlier.iter().any(|document| successors.restricts_any(document));
+        let (class, reason) = if has_stricter_tlp {
+            (Class::SourceProtection, "an object got a stricter TLP over TAXII")
+        } else {
+            (Class::Error, "an indicator was revoked or corrected over TAXII")
         };
-        let unaffected = self.unaffected_copies(new, &own)?;
-        let is_too_wide = |own: &OwnedStixDocument, old: &ServedStixObject| {
-            has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
-                && !uuid_of(&old.id).is_some_and(|id| unaffected.contains(&(own.uuid, id)))
+
+        let is_superseded = |document: &OwnedStixDocument, old: &ServedStixObject| {
+            successors.restricts(document, old) || successors.corrects(old)
         };
-        let (class, reason) = match own.iter().any(|own| own.shown.objects.iter().any(|old| is_too_wide(own, old))) {
-            true => (Class::SourceProtection, "an object got a stricter TLP over TAXII"),
-            false => (Class::Error, "an indicator was revoked or corrected over TAXII"),
-        };
-        self.remove(by, &own, |own, old| is_too_wide(own, old) || has_successor(old, is_corrected), class, reason)
-            .map(drop)
+        self.remove(account, &earlier, is_superseded, class, reason)?;
+        Ok(())
     }
 
     /// The (document, id) pairs of earlier copies that keep their marking, because the new copy's marking is only inherited.
@@ -90,7 +133,11 @@ impl TaxiiWriter {
         let units = self.parse(new)?.units;
         let local = Graph::of(&units).with_label_of(&new.native).local_ids(&units);
         let mut copies = BTreeSet::new();
-        for own in earlier.iter().filter(|_| !local.is_empty()) {
+        if local.is_empty() {
+            return Ok(copies);
+        }
+
+        for own in earlier {
             let Some(view) = self.whole(own)? else { continue };
             copies.extend(Graph::of(view.units()).independent_ids().intersection(&local).map(|id| (own.uuid, *id)));
         }
@@ -105,118 +152,153 @@ impl TaxiiWriter {
         }
     }
 
-    /// The caller's published documents that contain an id in `published`, and pending documents with an id in `pending`.
+    /// The caller's published documents that contain an id in `published_ids`, and pending documents with an id in `pending_ids`.
     fn own_documents(
         &self,
-        by: &Account,
+        account: &Account,
         reader: &Reader<'_>,
-        published: &BTreeSet<&str>,
-        pending: &BTreeSet<&str>,
+        published_ids: &BTreeSet<&str>,
+        pending_ids: &BTreeSet<&str>,
     ) -> Result<Vec<OwnedStixDocument>> {
-        let mut own = Vec::new();
-        for (queue, draft) in self.pending(by, pending)? {
-            let owner = DocumentOwnerRecord { organisation: by.organisation.uuid, account: by.id };
+        let mut documents = Vec::new();
+        for (queue, draft) in self.pending(account, pending_ids)? {
+            let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
             let shown = Arc::new(self.preview(&draft, &[])?);
-            own.push(OwnedStixDocument { uuid: draft.uuid, owner, shown, pending: Some((queue, draft)) });
+            documents.push(OwnedStixDocument { uuid: draft.uuid, owner, shown, pending: Some((queue, draft)) });
         }
-        if published.is_empty() {
-            return Ok(own);
+
+        if published_ids.is_empty() {
+            return Ok(documents);
         }
-        let terms = vec![published.iter().copied().filter_map(uuid_of).map(SearchTerm::Element).collect()];
+
+        // Search this hub's STIX documents, and keep those that the account's organisation has added.
+        let terms = vec![published_ids.iter().copied().filter_map(uuid_of).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me];
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
             let handle = handle?;
             let formats = &self.library.formats;
             let uuid = handle.object.uuid;
-            let Some(owner) = self.own_record(by, &uuid)? else { continue };
-            let author = reader.as_author(owner.account == by.id);
-            let shown = author.derive(&handle, |shown| StixDocumentView::of(formats, shown.view()))?;
-            own.extend(shown.map(|shown| OwnedStixDocument { uuid, owner, shown, pending: None }));
+            let Some(owner) = self.own_record(account, &uuid)? else { continue };
+
+            // The account that added a document sees all of it, whatever its markings.
+            let author = reader.as_author(owner.account == account.id);
+            if let Some(shown) =
+                author.derive(&handle, |authorised| StixDocumentView::of(formats, authorised.view()))?
+            {
+                documents.push(OwnedStixDocument { uuid, owner, shown, pending: None });
+            }
         }
-        Ok(own)
+
+        Ok(documents)
     }
 
     /// Removes the selected objects, after checking that this is possible for all documents. Returns `false` if none is selected.
     fn remove(
         &self,
-        by: &Account,
+        account: &Account,
         documents: &[OwnedStixDocument],
-        is_removed: impl Fn(&OwnedStixDocument, &ServedStixObject) -> bool,
+        is_selected: impl Fn(&OwnedStixDocument, &ServedStixObject) -> bool,
         class: Class,
         reason: &str,
     ) -> Result<bool> {
-        let is_removed =
-            |own: &OwnedStixDocument, object: &ServedStixObject| !object.is_derived && is_removed(own, object);
-        let affected = documents.iter().filter(|own| own.shown.objects.iter().any(|object| is_removed(own, object)));
-        let mut planned = Vec::new();
-        let withdrawn = Vec::from_iter(affected.map(|own| own.uuid));
-        for own in documents {
-            let removed = own.shown.objects.iter().filter(|object| is_removed(own, object));
-            let removed: BTreeSet<_> = removed.map(|object| (&*object.id, object.version.as_deref())).collect();
-            if !removed.is_empty() {
-                planned.push((own, self.remainder(own, &removed, &withdrawn)?));
+        // Find the versions to remove from each document. Derived objects exist only in the served form.
+        let mut affected = Vec::new();
+        for document in documents {
+            let selected =
+                document.shown.objects.iter().filter(|object| !object.is_derived && is_selected(document, object));
+            let versions: BTreeSet<_> = selected.map(|object| (&*object.id, object.version.as_deref())).collect();
+            if !versions.is_empty() {
+                affected.push((document, versions));
             }
         }
-        for (own, remainder) in &planned {
+
+        // Build what remains of every document before anything is withdrawn, because this can fail.
+        let withdrawn: Vec<_> = affected.iter().map(|(document, _)| document.uuid).collect();
+        let mut planned = Vec::new();
+        for (document, versions) in affected {
+            planned.push((document, self.remainder(document, &versions, &withdrawn)?));
+        }
+
+        // Store each remainder before its original goes, so that a failure loses no object.
+        for (document, remainder) in &planned {
             if let Some(remainder) = remainder {
                 // If an operator chose the original recipients, the remainder needs review again.
-                let release = match own.pending {
-                    None if by.publishes && !self.publisher.was_addressed(&own.uuid)? => BundleReleaseMode::AtOnce,
-                    Some((PendingLocation::Hold(_), _)) if by.publishes => BundleReleaseMode::AfterHold,
+                let release = match document.pending {
+                    None if account.publishes && !self.publisher.was_addressed(&document.uuid)? => {
+                        BundleReleaseMode::AtOnce
+                    }
+                    Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
                     _ => BundleReleaseMode::AfterReview,
                 };
-                self.store(by, own.owner, remainder, release)?;
+                self.store(account, document.owner, remainder, release)?;
             }
-            if let Some((queue, _)) = own.pending {
+
+            if let Some((queue, _)) = document.pending {
                 self.cancel(queue)?;
-                continue;
+            } else {
+                self.withdrawals.withdraw(&account.withdrawal(document.uuid, class, reason))?;
             }
-            self.withdrawals.withdraw(&by.withdrawal(own.uuid, class, reason))?;
         }
+
         Ok(!planned.is_empty())
     }
 
     /// The document without the `removed` versions; `None` if nothing is left. `withdrawn` lists all affected documents.
     fn remainder(
         &self,
-        own: &OwnedStixDocument,
+        document: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,
         withdrawn: &[ObjectUuid],
     ) -> Result<Option<DraftBundle>> {
-        #[derive(serde::Deserialize)]
-        struct StixIdAndVersion {
-            id: String,
-            modified: Option<String>,
-            created: Option<String>,
-        }
-        let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
-        let view = self.whole(own)?.ok_or_else(unreadable)?;
+        let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", document.uuid.hyphenated()));
+        let view = self.whole(document)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
-        let is_removed = |json: &str| {
-            let name = serde_json::from_str::<StixIdAndVersion>(json);
-            name.is_ok_and(|name| removed.contains(&(&name.id, name.modified.as_deref().or(name.created.as_deref()))))
-        };
+
         let objects = Envelope::parse(&native)?.objects.into_iter().map(|object| object.get());
-        let kept: Vec<&str> = objects.filter(|json| !is_removed(json)).collect();
-        if kept.is_empty() {
+        let remaining: Vec<&str> = objects.filter(|json| !is_among_versions(json, removed)).collect();
+        if remaining.is_empty() {
             return Ok(None);
         }
-        let draft = self.draft_of(&own.owner.organisation, &kept, IntakeSteps::Full(None))?;
+
+        let draft = self.draft_of(&document.owner.organisation, &remaining, IntakeSteps::Full(None))?;
+
         // Check that no marking gets weaker: relationships inherit from their endpoints, and markings need their definitions.
         let before = StixDocumentView::of(&self.library.formats, &view).ok_or_else(unreadable)?;
-        self.claim(own.owner.organisation, &draft)?;
-        for object in self.preview(&draft, withdrawn)?.objects.iter().filter(|object| !object.is_derived) {
-            let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
-            if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {
-                let name = if own.shown.with_id(&object.id).next().is_some() { &*object.id } else { "another object" };
-                return Err(ServiceError::usage(format!(
-                    "{name} takes its marking from the object to be deleted: delete the dependent object first"
-                )));
-            }
-        }
+        self.claim(document.owner.organisation, &draft)?;
+        let after = self.preview(&draft, withdrawn)?;
+        check_markings_kept(document, &before, &after)?;
+
         Ok(Some(draft))
     }
+}
+
+/// Fails if an object of `document` has a weaker marking `after` a deletion than it had `before`.
+fn check_markings_kept(
+    document: &OwnedStixDocument,
+    before: &StixDocumentView,
+    after: &StixDocumentView,
+) -> Result<()> {
+    for object in after.objects.iter().filter(|object| !object.is_derived) {
+        let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+        let is_weaker = earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking);
+        if is_weaker {
+            // Do not reveal the id of an object that the caller may not see.
+            let name = if document.shown.with_id(&object.id).next().is_some() { &*object.id } else { "another object" };
+            return Err(ServiceError::usage(format!(
+                "{name} takes its marking from the object to be deleted: delete the dependent object first"
+            )));
+        }
+    }
+
+    Ok(())
+}
+
+/// Whether the id and version of the object in `json` are in `versions`.
+fn is_among_versions(json: &str, versions: &BTreeSet<(&str, Option<&str>)>) -> bool {
+    let Ok(object) = serde_json::from_str::<StixIdAndVersion>(json) else { return false };
+    let version = object.modified.as_deref().or(object.created.as_deref());
+    versions.contains(&(&object.id, version))
 }
 
 /// Whether a later version of an indicator revokes it, changes its pattern, or ends its validity earlier.
@@ -228,10 +310,15 @@ fn is_corrected(old: &ServedStixObject, new: &ServedStixObject) -> bool {
         revoked: bool,
         valid_until: Option<String>,
     }
-    let read = |object: &ServedStixObject| serde_json::from_str::<Indicator>(&object.json).ok();
-    let end = |it: &Indicator| it.valid_until.as_deref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::MAX);
-    let differs = |(old, new): (Indicator, Indicator)| {
-        !old.revoked && (new.revoked || new.pattern != old.pattern || end(&new) < end(&old))
+
+    if new.time <= old.time {
+        return false;
+    }
+    let Ok(old) = serde_json::from_str::<Indicator>(&old.json) else { return false };
+    let Ok(new) = serde_json::from_str::<Indicator>(&new.json) else { return false };
+
+    let end = |indicator: &Indicator| {
+        indicator.valid_until.as_deref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::MAX)
     };
-    new.time > old.time && read(old).zip(read(new)).is_some_and(differs)
+    !old.revoked && (new.revoked || new.pattern != old.pattern || end(&new) < end(&old))
 }

@@ -63,11 +63,11 @@ impl<'e> EnvelopeValidation<'e> {
 /// A TAXII envelope, or a bundle, which some clients send in its place.
 #[derive(Deserialize)]
 pub(crate) struct Envelope<'e> {
-    #[serde(default, deserialize_with = "flag")]
+    #[serde(default, deserialize_with = "deserialize_more")]
     pub(crate) more: bool,
-    #[serde(default, deserialize_with = "token")]
+    #[serde(default, deserialize_with = "deserialize_next")]
     pub(crate) next: Option<String>,
-    #[serde(default, borrow, deserialize_with = "limited")]
+    #[serde(default, borrow, deserialize_with = "deserialize_objects")]
     pub(crate) objects: Vec<&'e RawValue>,
 }
 
@@ -90,6 +90,7 @@ impl<'e> Envelope<'e> {
             let text = |key| Some(shortened(&parsed.as_ref().ok()?.get(key)?.text()?));
             let version = text("modified").or_else(|| text("created")).unwrap_or_else(|| now.to_owned());
             let detail = ObjectStatusDetail { id: text("id").unwrap_or_default(), version, message: None };
+
             let checked = parsed.as_ref().map_err(ToString::to_string);
             match checked.and_then(|object| stix::validate(object).map_err(|invalid| invalid.to_string())) {
                 Ok(()) => valid.push(PostedObject { detail, json: raw.get(), may_be_stored: true }),
@@ -101,7 +102,7 @@ impl<'e> Envelope<'e> {
 }
 
 /// `more`, which some servers write as a string or as `null`.
-fn flag<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+fn deserialize_more<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     match <&RawValue>::deserialize(deserializer)?.get().trim_matches('"') {
         "true" => Ok(true),
         "false" | "null" => Ok(false),
@@ -110,7 +111,7 @@ fn flag<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Er
 }
 
 /// `next`, which some servers write as a number.
-fn token<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+fn deserialize_next<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     let text = <&RawValue>::deserialize(deserializer)?.get();
     if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
         return Ok(Some(text.to_owned()));
@@ -119,7 +120,9 @@ fn token<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Str
 }
 
 /// Reads at most `OBJECTS_MAX` items, since a list of digits would need eight times its size in memory. `null` is an empty list.
-fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<&'e RawValue>, D::Error> {
+fn deserialize_objects<'de: 'e, 'e, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<&'e RawValue>, D::Error> {
     struct ObjectListVisitor;
 
     impl<'de> serde::de::Visitor<'de> for ObjectListVisitor {

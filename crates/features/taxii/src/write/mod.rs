@@ -144,6 +144,7 @@ impl TaxiiWriter {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
         let uuid = ObjectUuid(id.into_bytes());
+
         let format = self.publisher.format(Some(STIX_MEDIA_TYPE));
         let (native, amendments) = match intake {
             IntakeSteps::Full(label) => {
@@ -153,6 +154,7 @@ impl TaxiiWriter {
             IntakeSteps::Numbering => (prepare_validated_bundle(&self.publisher, uuid, &bundle)?, Default::default()),
             IntakeSteps::None => (bundle.into_bytes(), Default::default()),
         };
+
         let media_type = Some(STIX_MEDIA_TYPE.to_owned());
         let order = PublishParameters { media_type, amendments, ..PublishParameters::default() };
         Ok(DraftBundle { uuid, native: Arc::new(native), order, objects: objects.len() })
@@ -184,7 +186,7 @@ impl TaxiiWriter {
     /// Publishes a draft, or submits it for review if it needs approval. Returns the reason if no other hub receives it.
     fn store(
         &self,
-        by: &Account,
+        account: &Account,
         owner: DocumentOwnerRecord,
         draft: &DraftBundle,
         release: BundleReleaseMode,
@@ -192,25 +194,31 @@ impl TaxiiWriter {
         // Record the owner first, so that a crash cannot leave a document without one.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
         self.claim(owner.organisation, draft)?;
+
         if release != BundleReleaseMode::AfterReview {
             let mut request = unattended_release(draft.native.clone(), draft.order.clone());
-            request.hold_s = (release == BundleReleaseMode::AtOnce).then_some(0);
+            request.hold_s = if release == BundleReleaseMode::AtOnce { Some(0) } else { None };
             match Handle::current().block_on(self.publisher.release(request)) {
-                Ok(answer) => return Ok(answer.objects.into_iter().find_map(reason_for_author)),
+                Ok(response) => return Ok(response.objects.into_iter().find_map(reason_for_author)),
+
+                // What cannot be published unattended goes to the review queue below.
                 Err(error) if error.kind == ErrorKind::Invalid => tracing::info!(%error, "a STIX bundle needs review"),
                 Err(error) => return Err(error),
             }
         }
+
         let version = self.parse(draft)?.version;
         let title = format!("{} STIX objects over TAXII", draft.objects);
         let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
-        self.submissions.submit(by, submission, draft.native.to_vec())?;
+        self.submissions.submit(account, submission, draft.native.to_vec())?;
         Ok(None)
     }
 }
 
 /// Why no other hub receives a document, unless the reason would reveal a stored object that the author may not see.
 fn reason_for_author(published: PublishedObject) -> Option<String> {
-    let is_own_fault = !published.warnings.contains(&Warning::RestrictedByStored.to_string());
-    published.not_released.filter(|_| is_own_fault).map(|why| why.reason)
+    if published.warnings.contains(&Warning::RestrictedByStored.to_string()) {
+        return None;
+    }
+    published.not_released.map(|unreleased| unreleased.reason)
 }

@@ -22,32 +22,39 @@ impl TaxiiWriter {
     /// rejection would reveal the hidden object, so an operator must decide.
     pub(super) fn refuse_foreign<'e>(
         &self,
-        by: &Account,
+        account: &Account,
         reader: &Reader<'_>,
-        admission: &mut EnvelopeValidation<'e>,
+        validation: &mut EnvelopeValidation<'e>,
     ) -> Result<bool> {
-        let stored = Vec::from_iter(admission.objects.iter().filter(|object| object.may_be_stored).cloned());
-        let unknown = self.unknown(reader, &stored, admission.label.is_some())?;
-        let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
+        // Find the stored objects of other owners that the envelope would replace. Identical copies replace
+        // nothing.
+        let stored = Vec::from_iter(validation.objects.iter().filter(|object| object.may_be_stored).cloned());
+        let unknown = self.unknown(reader, &stored, validation.label.is_some())?;
+        let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(account.organisation.uuid)))?;
+
         let mut session = StixReadSession::new(&self.library, reader)?;
-        let mut foreign = BTreeSet::new();
+        let mut foreign_ids = BTreeSet::new();
         let mut replaces_hidden = false;
-        for one in replaced {
-            // A restore has lost the owner of this document.
-            if one.owner == Owner::Operator && self.publisher.was_minted_for(&one.object, &by.organisation.uuid) {
-                self.publisher.adopt(&one.object, &by.organisation.uuid)?;
+        for conflict in replaced {
+            // The document is the organisation's own, but a restore has lost that record.
+            if conflict.owner == Owner::Operator
+                && self.publisher.was_minted_for(&conflict.object, &account.organisation.uuid)
+            {
+                self.publisher.adopt(&conflict.object, &account.organisation.uuid)?;
                 continue;
             }
+
             // Only operators see a poll's results, so a rejection reveals nothing.
-            if by.is_connector() || session.sees_copy_of(&one.id, one.owner)? {
-                foreign.insert(one.id);
+            if account.is_connector() || session.sees_copy_of(&conflict.id, conflict.owner)? {
+                foreign_ids.insert(conflict.id);
             } else {
-                replaces_hidden |= one.is_superseded;
+                replaces_hidden |= conflict.is_superseded;
             }
         }
+
         let cause =
-            |object: &PostedObject<'e>| foreign.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
-        self.refuse_with_dependents(admission, cause)?;
+            |object: &PostedObject<'e>| foreign_ids.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
+        self.refuse_with_dependents(validation, cause)?;
         Ok(replaces_hidden)
     }
 
@@ -58,11 +65,13 @@ impl TaxiiWriter {
         cause: impl Fn(&PostedObject<'e>) -> Option<&'c str>,
     ) -> Result<()> {
         let refused = admission.objects.iter().filter_map(&cause).count();
-        let mut before = (1..admission.objects.len()).contains(&refused).then(|| self.marked(admission));
+        let is_partly_refused = refused > 0 && refused < admission.objects.len();
+        let mut before = if is_partly_refused { Some(self.marked(admission)) } else { None };
         if before.as_ref().is_some_and(is_invalid) {
             self.refuse_invalid(admission);
             before = Some(self.marked(admission));
         }
+
         admission.refuse(cause);
         let Some(before) = before else { return Ok(()) };
         match before.and_then(|before| self.refuse_dependents(&before, admission)) {
@@ -78,18 +87,22 @@ impl TaxiiWriter {
             if admission.objects.is_empty() {
                 return Ok(());
             }
+
             let after = self.marked(admission)?;
             let weaker = after.objects.iter().filter(|object| {
                 let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
-                !is_definition(&object.id) && earlier.any(|(_, it)| !object.marking.at_least_as_strict_as(&it.marking))
+                !is_definition(&object.id)
+                    && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
             });
             let weaker: BTreeSet<&str> = weaker.map(|object| &*object.id).collect();
+
             let count = admission.objects.len();
             admission.refuse(|object| weaker.contains(object.detail.id.as_str()).then_some(DEPENDENT));
             if admission.objects.len() == count {
                 return Ok(());
             }
         }
+
         admission.refuse(|_| Some(DEPENDENT));
         Ok(())
     }

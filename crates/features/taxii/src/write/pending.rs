@@ -18,16 +18,25 @@ pub(super) enum PendingLocation {
 
 impl TaxiiWriter {
     /// The account's pending documents that mention any of `ids`.
-    pub(super) fn pending(&self, by: &Account, ids: &BTreeSet<&str>) -> Result<Vec<(PendingLocation, DraftBundle)>> {
+    pub(super) fn pending(
+        &self,
+        account: &Account,
+        ids: &BTreeSet<&str>,
+    ) -> Result<Vec<(PendingLocation, DraftBundle)>> {
         let held = hold::list(&self.publisher)?.into_iter();
         let held = held.filter_map(|(number, held)| Some((PendingLocation::Hold(number), held.objects.first()?.0)));
-        let reviewed =
-            self.submissions.waiting()?.into_iter().map(|(number, one)| (PendingLocation::Review(number), one.object));
+        let reviewed = self
+            .submissions
+            .waiting()?
+            .into_iter()
+            .map(|(number, submission)| (PendingLocation::Review(number), submission.object));
+
         let mut found = Vec::new();
         for (queue, uuid) in held.chain(reviewed) {
-            if self.owner(&uuid)?.is_none_or(|owner| owner.account != by.id) {
+            if self.owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
                 continue;
             }
+
             let native = match queue {
                 PendingLocation::Hold(number) => hold::document(&self.publisher, number)?.unwrap_or_default(),
                 PendingLocation::Review(number) => self.submissions.document(number)?,

@@ -48,6 +48,14 @@ pub(crate) struct StatusResource {
     x_cresset_object: Option<String>,
 }
 
+/// What has become of the document with a request's new objects.
+enum DocumentState {
+    InReview,
+    OnHold,
+    Published,
+    Discarded,
+}
+
 /// The statuses of recent requests. Only the account that made a request can read its status.
 pub(crate) struct TaxiiStatusStore {
     context: GatewayContext,
@@ -86,26 +94,26 @@ impl TaxiiStatusStore {
         if changes.is_empty() { Ok(()) } else { self.rows.apply(changes) }
     }
 
+    /// Builds the status of a request from its stored receipt.
     fn status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource> {
         let AddObjectsResult { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
+
+        // The added objects count as successes, failures or pending, depending on where their document is now.
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
-            // Check the queues in the order in which a document moves through them, so that a concurrent move is not missed.
-            let (list, message) = if self.context.submissions.waiting()?.iter().any(|(_, it)| it.object == uuid) {
-                (&mut pendings, Some("The object waits for review by an operator of this hub."))
-            } else {
-                let held = self.context.publisher.held().map_err(ServiceError::internal)?;
-                let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
-                match self.context.publisher.known_versions(&uuid)?.is_empty() {
-                    false => (&mut successes, note.as_deref()),
-                    true if is_held => (&mut pendings, Some("The object is released when its hold window ends.")),
-                    true => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
+            let (list, message) = match self.find_document_state(uuid)? {
+                DocumentState::InReview => {
+                    (&mut pendings, Some("The object waits for review by an operator of this hub."))
                 }
+                DocumentState::OnHold => (&mut pendings, Some("The object is released when its hold window ends.")),
+                DocumentState::Published => (&mut successes, note.as_deref()),
+                DocumentState::Discarded => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
             };
-            list.extend(
-                added.into_iter().map(|detail| ObjectStatusDetail { message: message.map(str::to_owned), ..detail }),
-            );
+            for detail in added {
+                list.push(ObjectStatusDetail { message: message.map(str::to_owned), ..detail });
+            }
         }
+
         Ok(StatusResource {
             id: id.to_string(),
             status: if pendings.is_empty() { "complete" } else { "pending" },
@@ -119,5 +127,19 @@ impl TaxiiStatusStore {
             pendings,
             x_cresset_object: document,
         })
+    }
+
+    /// Checks the queues in the order in which a document moves through them, so that a concurrent move is not missed.
+    fn find_document_state(&self, uuid: ObjectUuid) -> Result<DocumentState> {
+        if self.context.submissions.waiting()?.iter().any(|(_, submission)| submission.object == uuid) {
+            return Ok(DocumentState::InReview);
+        }
+
+        let held = self.context.publisher.held().map_err(ServiceError::internal)?;
+        let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
+        if !self.context.publisher.known_versions(&uuid)?.is_empty() {
+            return Ok(DocumentState::Published);
+        }
+        Ok(if is_held { DocumentState::OnHold } else { DocumentState::Discarded })
     }
 }

@@ -26,6 +26,7 @@ impl TaxiiWriter {
             if !destroyed.is_empty() && destroyed.contains(&fingerprint(object.json)) {
                 return Ok(Some(DESTROYED.to_owned()));
             }
+
             let Some(screening) = screening.as_mut() else { return Ok(None) };
             // An invalid object fails later, with its own message.
             let Ok(part) = StixFormat.parse(object.json.as_bytes()) else { return Ok(None) };
@@ -39,9 +40,11 @@ impl TaxiiWriter {
         if let Some(known) = self.destroyed.get() {
             return Ok(known);
         }
+
         let mut all = HashSet::new();
         for case in self.withdrawals.cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
-            let row = case.object.map_or(Ok(None), |object| self.contents.get(&object.uuid.hyphenated()))?;
+            let Some(object) = case.object else { continue };
+            let row = self.contents.get(&object.uuid.hyphenated())?;
             all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<StixVersionHash>());
         }
         Ok(self.destroyed.get_or_init(|| all))
