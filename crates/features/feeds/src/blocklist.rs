@@ -89,35 +89,57 @@ pub(crate) struct BlockListRequest {
 impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
     type Rejection = HttpError;
 
+    /// Validates the query parameters, and then identifies the caller.
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let parameters = Query::<BlockListParams>::try_from_uri(&parts.uri);
         let Query(BlockListParams { r#type, last, tlp, min_score, comments, limit, scheme }) =
             parameters.map_err(|error| HttpError::bad_request(error.body_text()))?;
-        let mut kinds: Vec<String> = r#type.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
-        if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
-            return Err(HttpError::bad_request(format!("Invalid `type`: expected any of {}.", KINDS.join(", "))));
-        }
+
+        let kinds = parse_kinds(r#type.as_deref())?;
         if limit == Some(0) {
             return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
         }
-        kinds.sort_unstable();
-        kinds.dedup();
+
         // In a query string, `+` is a space.
-        let tlp = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label;
-        let min_score = min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
+        let tlp_name = tlp.map(|name| name.replace(' ', "+"));
+        let tlp = options(tlp_name.as_deref(), None)?.label;
+        let min_score = match min_score {
+            Some(text) => detection::min_score(&text).map_err(HttpError::bad_request)?,
+            None => 0,
+        };
+        let span_s = match last {
+            Some(text) => Some(duration::seconds(&text).map_err(HttpError::bad_request)?),
+            None => None,
+        };
+
         let filter = BlockListFilter {
             syntax: BlockListSyntax::Text,
             kinds,
-            span_s: last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?,
+            span_s,
             tlp: tlp.unwrap_or(Tlp::Red),
-            min_score: min_score.unwrap_or(0),
+            min_score,
             keeps_scheme: scheme.unwrap_or(true),
             is_ranked: limit.is_some(),
         };
         let limit = limit.unwrap_or(usize::MAX);
         let known_etags = parts.headers.get_all(IF_NONE_MATCH).iter().cloned().collect();
-        Ok(Self { caller: Caller::from_request_parts(parts, state).await?, filter, comments, limit, known_etags })
+
+        let caller = Caller::from_request_parts(parts, state).await?;
+        Ok(Self { caller, filter, comments, limit, known_etags })
     }
+}
+
+/// Parses the `type` parameter. The result is sorted, so that equal requests share a cached list.
+fn parse_kinds(list: Option<&str>) -> Result<Vec<String>, HttpError> {
+    let Some(list) = list else { return Ok(Vec::new()) };
+    let mut kinds: Vec<String> = list.split(',').map(str::to_owned).collect();
+    if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
+        return Err(HttpError::bad_request(format!("Invalid `type`: expected any of {}.", KINDS.join(", "))));
+    }
+
+    kinds.sort_unstable();
+    kinds.dedup();
+    Ok(kinds)
 }
 
 /// A block list with one value per line.
@@ -130,8 +152,8 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
     (status = 304, description = "The list matches `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn text(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists, wanted, BlockListSyntax::Text).await
+pub(crate) async fn text(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists, request, BlockListSyntax::Text).await
 }
 
 /// The domains and addresses of the block list as a DNS response policy zone.
@@ -140,8 +162,8 @@ pub(crate) async fn text(lists: Lists, wanted: BlockListRequest) -> Result<Respo
     (status = 304, description = "The zone matches `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn rpz(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists, wanted, BlockListSyntax::Rpz).await
+pub(crate) async fn rpz(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists, request, BlockListSyntax::Rpz).await
 }
 
 /// The block list as Suricata rules that alert.
@@ -150,26 +172,31 @@ pub(crate) async fn rpz(lists: Lists, wanted: BlockListRequest) -> Result<Respon
     (status = 304, description = "The rules match `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn suricata(lists: Lists, wanted: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists, wanted, BlockListSyntax::Suricata).await
+pub(crate) async fn suricata(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
+    serve(lists, request, BlockListSyntax::Suricata).await
 }
 
-async fn serve(lists: Lists, wanted: BlockListRequest, syntax: BlockListSyntax) -> Result<Response, HttpError> {
-    let BlockListRequest { caller, filter, comments, limit, known_etags } = wanted;
+/// Responds with the block list that the caller may see, written in `syntax`.
+async fn serve(lists: Lists, request: BlockListRequest, syntax: BlockListSyntax) -> Result<Response, HttpError> {
+    let BlockListRequest { caller, filter, comments, limit, known_etags } = request;
     if !filter.keeps_scheme && syntax != BlockListSyntax::Text {
         return Err(HttpError::bad_request("`scheme=false` applies only to /feeds/blocklist/text."));
     }
+
     let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
     // No comments in the text list by default, because clients may treat every line as a value.
     let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
     let access = lists.context.access.clone();
     let filter = BlockListFilter { syntax, ..filter };
     let output = OutputTarget::machine(surface, CarriedMarkings::None);
+
     padded_search(async move {
-        let turn = lists.queue(caller.principal(), output).await;
+        // Requests with the same rights wait in line, so that only the first has to build the list.
+        let queue_guard = lists.queue(caller.principal(), output).await;
         read_as(&access, caller, output, move |reader| {
             let list = lists.list(reader, &filter)?.limited_to(limit);
-            drop(turn);
+            drop(queue_guard);
+
             let is_withheld_by_pap = list.len == 0 && lists.is_withheld_by_pap(reader, &filter)?;
             let now = lists.now();
             Ok(BlockListResponse { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now }.respond())

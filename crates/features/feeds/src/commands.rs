@@ -54,16 +54,17 @@ pub struct GrowthSourceArguments {
 
 /// Runs `cresset blocklist`.
 pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
-    let (about, order) = match command {
+    let (about, action) = match command {
         BlocklistCommand::Status => return output.finish(&client.get(ROUTE)?, text),
         BlocklistCommand::Accept { about, rejected: false } => (about, GrowthAction::Accept),
         BlocklistCommand::Accept { about, rejected: true } => (about, GrowthAction::AcceptRejected),
         BlocklistCommand::Reject(about) => (about, GrowthAction::Reject),
         BlocklistCommand::Limit { about, values } => (about, GrowthAction::Limit(*values)),
     };
-    let request = GrowthRequest { source: about.source.clone(), order, reason: about.reason.clone() };
-    let answer: GrowthResponse = client.post(ROUTE, &request)?;
-    output.finish(&answer, |GrowthResponse { source, values }| match order {
+
+    let request = GrowthRequest { source: about.source.clone(), order: action, reason: about.reason.clone() };
+    let response: GrowthResponse = client.post(ROUTE, &request)?;
+    output.finish(&response, |GrowthResponse { source, values }| match action {
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
         GrowthAction::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
         GrowthAction::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
@@ -71,24 +72,31 @@ pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -
     })
 }
 
+/// Formats the table of sources, followed by the objects that await a decision and any warning about PAP.
 fn text(status: &BlockListStatus) -> String {
     let mut sources = Table::headed(0, &["source", "values", "daily limit", "waiting", "rejected"]);
     let mut objects = Table::headed(0, &["waiting object", "source", "stored", "new values"]);
-    for it in &status.sources {
-        let [values, limit, waiting, rejected] = [it.values, it.limit, it.waiting, it.rejected].map(|n| n.to_string());
-        sources.row([&it.source, &values, &limit, &waiting, &rejected]);
-        for object in &it.waiting_objects {
-            objects.row([&object.uuid, &it.source, &time(object.stored), &object.values.to_string()]);
+    for source in &status.sources {
+        let name = &source.source;
+        let counts = [source.values, source.limit, source.waiting, source.rejected];
+        let [values, limit, waiting, rejected] = counts.map(|count| count.to_string());
+        sources.row([name, &values, &limit, &waiting, &rejected]);
+
+        for object in &source.waiting_objects {
+            objects.row([&object.uuid, name, &time(object.stored), &object.values.to_string()]);
         }
     }
+
     let mut text = match status.in_use_since {
         Some(_) => sources.render(),
         None => "Daily limits on new values are not enforced yet: they start when a client first fetches a non-empty block list.\n".to_owned(),
     };
+
     if status.sources.iter().any(|source| source.waiting > 0) {
         text += &format!("\n{}\n", objects.render());
         text += "Read them with `cresset show UUID`. Then run `cresset blocklist accept SOURCE` or `reject SOURCE`.\n";
     }
+
     if status.withheld_by_pap {
         text.push_str(&format!("\nwarning: {PAP_FINDING}\nhint: {PAP_REMEDY}\n"));
     }

@@ -60,7 +60,7 @@ async fn status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStat
 
 async fn order(
     State(lists): State<Arc<BlockLists>>,
-    Extension(orders): Extension<OperatorActionLog>,
+    Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     body: Body,
 ) -> ApiResult<GrowthResponse> {
@@ -68,12 +68,13 @@ async fn order(
     let uid = caller.person()?;
     let reason = reason_of(request.reason)?;
     let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
-    let order = match request.order {
+
+    let description = match request.order {
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("accept {values} values of {source}"),
         GrowthAction::Reject => format!("reject {values} values of {source}"),
         GrowthAction::Limit(Some(limit)) => format!("let {source} add {limit} values a day"),
         GrowthAction::Limit(None) => format!("use the automatic limit for {source}"),
     };
-    block_in_place(|| orders.note(uid, format!("block lists: {order}"), reason));
+    block_in_place(|| action_log.note(uid, format!("block lists: {description}"), reason));
     Ok(Json(GrowthResponse { source, values }))
 }

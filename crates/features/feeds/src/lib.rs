@@ -85,7 +85,7 @@ impl HubFeature for FeedsGateway {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let connectors = Vec::from_iter(self.connectors.iter().map(|it| (it.handle.clone(), it.clone())));
+        let connectors = Vec::from_iter(self.connectors.iter().map(|list| (list.handle.clone(), list.clone())));
         Box::pin(async move {
             let pruning = cresset_tasks::spawn(self.block_lists.clone().prune_feeds());
             tokio::join!(self.block_lists.clone().run(stop.clone()), connector::run(connectors, stop));

@@ -12,7 +12,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader};
 use cresset_hub::publish::submit::options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
 use cresset_protocol::ids::HubId;
@@ -52,12 +52,17 @@ impl RuleFileVariants {
         let all = authorised.view().units();
         let up_to = |ceiling: Tlp| {
             let units: Units =
-                all.iter().filter(|unit| unit.marking.tlp <= ceiling).map(|it| it.into_owned()).collect();
+                all.iter().filter(|unit| unit.marking.tlp <= ceiling).map(|included| included.into_owned()).collect();
             let file = CheckedFile::new(kind, &units);
             (RuleSet::bytes_max(kind, FORMER_MEMBER, &file), file)
         };
         let labels: BTreeSet<Tlp> = all.markings().map(|marking| marking.tlp).collect();
         Self(labels.into_iter().map(up_to).collect())
+    }
+
+    /// Returns the size and content of the variant with the most rules that has no label above `ceiling`.
+    fn find_fullest(&self, ceiling: Tlp) -> Option<&(usize, CheckedFile)> {
+        self.0.iter().rfind(|(_, file)| file.tlp() <= ceiling)
     }
 }
 
@@ -94,17 +99,21 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let parameters = axum::extract::Query::<RuleSetParams>::try_from_uri(uri);
     let RuleSetParams { tlp, define, externals } =
         parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;
+
     // In a query string, `+` is a space.
     let ceiling = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
+
     let access = context.access.clone();
     let written = read_as(&access, caller, OUTPUT, move |reader| write(&context, reader, kind, set, ceiling));
     let (text, strictest) = padded_search(written).await?;
+
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];
     Ok((headers, [("x-tlp", strictest.label())], text).into_response())
 }
 
+/// Merges the visible rule files, up to the label `ceiling`, into one text. Returns it with its strictest label.
 fn write(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -116,40 +125,58 @@ fn write(
     let mut handles = reader.scan(&query).collect::<Result<Vec<_>, _>>()?;
     // Oldest first, so that a new file does not take the name of a rule that is in use.
     handles.sort_by_key(|handle| handle.stored);
-    // The files are not kept between the two passes: together they may be far larger than a set.
-    let mut sizes = Vec::new();
-    for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(checked) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
-        let Some((bytes, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
-        sizes.push((handle.origin, file.digest(), *bytes));
-    }
-    let fitting = fitting(sizes, SET_BYTES_MAX);
-    let mut named = 0;
+
+    // The first pass only measures the files: together they may be far too large to keep in memory.
+    let sizes = measure_files(reader, &handles, kind, ceiling)?;
+    let included = fitting(sizes, SET_BYTES_MAX);
+
+    let mut omissions_named = 0;
     let membership = context.publisher.membership.snapshot();
     let mut text = String::new();
     let mut strictest = Tlp::Clear;
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(checked) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
-        let Some((_, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
+        let Some(variants) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
+        let Some((_, file)) = variants.find_fullest(ceiling) else { continue };
+
         // Open the object, so that reading TLP:RED is logged even on a cache hit.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
             continue;
         }
+
+        // A file that does not fit is replaced by a comment that names it.
         let origin = membership.roster.hub(&handle.origin).map_or(FORMER_MEMBER, |hub| hub.country.as_str());
-        let added = if fitting.contains(&file.digest()) {
+        let added = if included.contains(&file.digest()) {
             set.add_checked(handle.object.uuid, origin, file)
-        } else if named < NAMED_MAX {
-            named += 1;
+        } else if omissions_named < NAMED_MAX {
+            omissions_named += 1;
             set.note(&format!("object {} from {origin}", handle.object.uuid.hyphenated()), "does not fit into 64 MiB")
         } else {
             continue;
         };
+
         if !added.is_empty() {
             strictest = strictest.max(file.tlp());
         }
         text.push_str(&added);
     }
+
     Ok((text, strictest))
+}
+
+/// Returns the origin, digest and size of each file that has rules up to the label `ceiling`.
+fn measure_files(
+    reader: &Reader<'_>,
+    handles: &[ObjectHandle],
+    kind: FileKind,
+    ceiling: Tlp,
+) -> Result<Vec<(HubId, [u8; 32], usize)>, HttpError> {
+    let mut sizes = Vec::new();
+    for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
+        let Some(variants) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
+        let Some((bytes, file)) = variants.find_fullest(ceiling) else { continue };
+        sizes.push((handle.origin, file.digest(), *bytes));
+    }
+    Ok(sizes)
 }
 
 /// Selects the files, given as (origin, digest, size), that fit into `room` bytes. Each origin gets an equal share, filled with its
@@ -157,17 +184,18 @@ fn write(
 fn fitting(mut files: Vec<(HubId, [u8; 32], usize)>, mut room: usize) -> BTreeSet<[u8; 32]> {
     files.sort_by_key(|(_, _, bytes)| *bytes);
     let mut totals = BTreeMap::<HubId, usize>::new();
-    let mut order = BTreeSet::new();
-    let mut kept = BTreeSet::new();
+    let mut by_running_total = BTreeSet::new();
+    let mut selected = BTreeSet::new();
     for (origin, digest, bytes) in files {
         let total = totals.entry(origin).or_default();
         *total += bytes;
-        order.insert((*total, digest, bytes));
+        by_running_total.insert((*total, digest, bytes));
     }
-    for (_, digest, bytes) in order {
-        if bytes <= room && kept.insert(digest) {
+
+    for (_, digest, bytes) in by_running_total {
+        if bytes <= room && selected.insert(digest) {
             room -= bytes;
         }
     }
-    kept
+    selected
 }

@@ -98,12 +98,16 @@ impl BlockListCache {
 
     /// Returns the cached list if it is still valid at `now`, and otherwise builds one with `make`.
     pub(super) fn list(&self, key: ListKey, now: u64, make: impl FnOnce() -> MergedBlockList) -> Arc<MergedBlockList> {
-        self.lists.get(&key).filter(|list| list.valid.contains(&now)).unwrap_or_else(|| {
-            let list = Arc::new(make());
-            self.lists.insert(key, list.clone());
-            self.lists.run_pending_tasks();
-            list
-        })
+        if let Some(cached) = self.lists.get(&key)
+            && cached.valid.contains(&now)
+        {
+            return cached;
+        }
+
+        let list = Arc::new(make());
+        self.lists.insert(key, list.clone());
+        self.lists.run_pending_tasks();
+        list
     }
 
     pub(super) fn drop_lists(&self, client: &Client, view_digest: u64) {
@@ -123,6 +127,7 @@ impl BlockListCache {
             let mut view = shared.view.lock();
             objects.iter().for_each(|object| view.forget(object));
         }
+
         let affected = self.lists.iter().filter(|(_, list)| list.objects().any(|object| objects.contains(object)));
         affected.for_each(|(key, _)| self.lists.invalidate(&*key));
         self.free_evicted();

@@ -21,31 +21,43 @@ const GROWTH_LIMIT_DIVISOR: usize = 2;
 
 /// Marks each object of one source as listed, waiting or rejected. `find_base` sets [`BlockListObject::base`].
 pub(super) fn apply_growth_limit(
-    parts: Vec<&mut BlockListObject>,
-    source: &SourceDecisions,
+    objects: Vec<&mut BlockListObject>,
+    decisions: &SourceDecisions,
     find_base: impl Fn(&mut BlockListObject) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
+    // Apply the stored decisions. Only the objects that none of them covers count as growth.
     let mut accepted = Vec::<&BlockListObject>::new();
-    let mut recent = Vec::<&mut BlockListObject>::new();
-    for part in parts {
-        part.standing = ListingStatus::Listed;
-        if source.rejects(&part.table.object.uuid, part.stored) {
-            find_base(part)?;
-            part.standing = ListingStatus::Rejected;
-        } else if part.stored <= source.accepted_until {
-            accepted.push(part);
-        } else if part.listable_count() > 0 {
-            recent.push(part);
+    let mut undecided = Vec::<&mut BlockListObject>::new();
+    for object in objects {
+        object.standing = ListingStatus::Listed;
+        if decisions.rejects(&object.table.object.uuid, object.stored) {
+            find_base(object)?;
+            object.standing = ListingStatus::Rejected;
+        } else if object.stored <= decisions.accepted_until {
+            accepted.push(object);
+        } else if object.listable_count() > 0 {
+            undecided.push(object);
         }
     }
-    if recent.iter().map(|part| part.listable_count()).sum::<usize>() <= source.limit.unwrap_or(GROWTH_LIMIT_MIN) {
+
+    // Skip the costly comparison if the source is within its limit even when every value counts as new.
+    let undecided_values: usize = undecided.iter().map(|object| object.listable_count()).sum();
+    if undecided_values <= decisions.limit.unwrap_or(GROWTH_LIMIT_MIN) {
         return Ok(());
     }
-    recent.iter_mut().try_for_each(|part| find_base(part))?;
-    recent.sort_by_key(|part| part.arrival());
-    let limit = limit(accepted.iter().copied().chain(recent.iter().map(|part| &**part)), source);
-    let standings = admit(&accepted, &recent, limit);
-    recent.into_iter().zip(standings).for_each(|(part, standing)| part.standing = standing);
+
+    // An edited object counts only with the values that its last accepted version lacks.
+    for object in &mut undecided {
+        find_base(object)?;
+    }
+    undecided.sort_by_key(|object| object.arrival());
+
+    let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
+    let daily_limit = limit(unrejected, decisions);
+    let statuses = admit(&accepted, &undecided, daily_limit);
+    for (object, status) in undecided.into_iter().zip(statuses) {
+        object.standing = status;
+    }
     Ok(())
 }
 
@@ -54,6 +66,7 @@ pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a BlockListObject>, source
     if let Some(limit) = source.limit {
         return limit;
     }
+
     let mut values = HashSet::<&str>::new();
     for part in parts {
         let is_accepted = part.stored <= source.accepted_until && part.standing != ListingStatus::Rejected;
@@ -65,33 +78,45 @@ pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a BlockListObject>, source
 
 /// Admits objects, oldest first, whose new values fit within the window's limit. A waiting object uses none of the limit, so a
 /// small urgent event can overtake a large import.
-fn admit(accepted: &[&BlockListObject], recent: &[&mut BlockListObject], limit: usize) -> Vec<ListingStatus> {
-    let mut new: HashSet<&str> = recent.iter().flat_map(|part| part.added()).collect();
-    for text in accepted.iter().flat_map(|part| part.table.rows.iter().map(move |row| part.table.text(row))) {
-        new.remove(text);
+fn admit(accepted: &[&BlockListObject], undecided: &[&mut BlockListObject], limit: usize) -> Vec<ListingStatus> {
+    // A value is new only if no accepted object has it.
+    let mut new_values: HashSet<&str> = undecided.iter().flat_map(|object| object.added()).collect();
+    for object in accepted {
+        for row in &object.table.rows {
+            new_values.remove(object.table.text(row));
+        }
     }
+
+    // The arrival time and growth of each admitted object that is still within the window.
     let mut window = VecDeque::<(u64, usize)>::new();
     let mut used = 0;
-    let mut standings = Vec::with_capacity(recent.len());
-    for part in recent {
-        let (arrived, _) = part.arrival();
-        while let Some((_, count)) = window.front().copied().filter(|(time, _)| time + GROWTH_WINDOW_S <= arrived) {
+    let mut statuses = Vec::with_capacity(undecided.len());
+    for object in undecided {
+        let (arrived, _) = object.arrival();
+        while let Some(&(time, count)) = window.front()
+            && time + GROWTH_WINDOW_S <= arrived
+        {
             used -= count;
             window.pop_front();
         }
-        let mut added: Vec<&str> = part.added().filter(|text| new.contains(text)).collect();
+
+        let mut added: Vec<&str> = object.added().filter(|text| new_values.contains(text)).collect();
         added.dedup();
-        let growth = added.len().saturating_sub(part.base.as_ref().map_or(0, |base| base.replaceable));
+        // Values that replace those which a feed has dropped are not growth.
+        let replaceable = object.base.as_ref().map_or(0, |base| base.replaceable);
+        let growth = added.len().saturating_sub(replaceable);
         if used + growth > limit {
-            standings.push(ListingStatus::Waiting(added.len()));
+            statuses.push(ListingStatus::Waiting(added.len()));
             continue;
         }
+
         used += growth;
         window.push_back((arrived, growth));
         for text in added {
-            new.remove(text);
+            new_values.remove(text);
         }
-        standings.push(ListingStatus::Listed);
+        statuses.push(ListingStatus::Listed);
     }
-    standings
+
+    statuses
 }

@@ -41,7 +41,21 @@ struct TableRowRef {
     row: u32,
 }
 
+impl TableRowRef {
+    fn to_candidate<'a>(self, parts: &[&'a BlockListObject]) -> Option<Candidate<'a, Self>> {
+        let part = *parts.get(self.table as usize)?;
+        Candidate::new(self, part, self.row as usize)
+    }
+}
+
+/// A row with the start of its text, which decides most comparisons.
+struct PrefixedRow {
+    prefix: Prefix,
+    position: TableRowRef,
+}
+
 impl MergedBlockList {
+    /// Merges the tables of `parts` into one list, which has each value that qualifies at `now`.
     pub(super) fn new<'a>(
         parts: impl Iterator<Item = &'a BlockListObject>,
         filter: &BlockListFilter,
@@ -50,14 +64,19 @@ impl MergedBlockList {
         now: u64,
     ) -> Self {
         let parts: Vec<&BlockListObject> = parts.filter(|part| !part.table.rows.is_empty()).collect();
-        let locate = |position: TableRowRef| {
+        let value_at = |position: TableRowRef| {
             let part = *parts.get(position.table as usize)?;
-            Some((part, part.table.rows.get(position.row as usize)?))
+            let row = part.table.rows.get(position.row as usize)?;
+            Some(filter.key(&part.table, row))
         };
-        let value = |position: TableRowRef| locate(position).map(|(part, row)| filter.key(&part.table, row));
+
+        // Bring all reports of a value together. Each table is already sorted, and the stable sort merges such runs
+        // efficiently.
         let mut sorted = positions(&parts, filter);
-        // Each table is already sorted, and the stable sort merges such runs efficiently.
-        sorted.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| value(one.1).cmp(&value(other.1))));
+        sorted.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| value_at(a.position).cmp(&value_at(b.position))));
+        let is_same_value =
+            |a: &PrefixedRow, b: &PrefixedRow| a.prefix == b.prefix && value_at(a.position) == value_at(b.position);
+
         let mut list = Self {
             filter: filter.clone(),
             counts: OutcomeCounts::default(),
@@ -70,22 +89,24 @@ impl MergedBlockList {
         let mut candidates = Vec::new();
         let mut digest = BlockListHasher::default();
         let mut ranked = Vec::<(Rank, TableRowRef)>::new();
-        let mut done = 0;
-        let mut prefetched = 0;
-        for same in sorted.chunk_by(|one, other| one.0 == other.0 && value(one.1) == value(other.1)) {
-            if done >= prefetched {
-                let next = sorted.get(done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
-                list.prefetch(next.map(|(_, position)| position));
-                prefetched = done + PREFETCH_ROWS;
+        let mut rows_done = 0;
+        let mut rows_prefetched = 0;
+
+        for reports in sorted.chunk_by(is_same_value) {
+            if rows_done >= rows_prefetched {
+                let upcoming = sorted.get(rows_done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
+                list.prefetch(upcoming.map(|row| &row.position));
+                rows_prefetched = rows_done + PREFETCH_ROWS;
             }
-            done += same.len();
+            rows_done += reports.len();
+
+            // The verdict leaves in `candidates` only the reports that become entries.
             candidates.clear();
-            candidates.extend(same.iter().filter_map(|&(_, position)| {
-                Candidate::new(position, parts.get(position.table as usize).copied()?, position.row as usize)
-            }));
+            candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
             let verdict = Verdict::of(&mut candidates, filter, guard, grouper, now);
             list.counts.add(verdict.outcome);
             list.valid.end = list.valid.end.min(verdict.until);
+
             for entry in &candidates {
                 if filter.is_ranked {
                     ranked.push((verdict.rank, entry.source));
@@ -95,26 +116,37 @@ impl MergedBlockList {
                 }
             }
         }
+
         if filter.is_ranked {
-            // The sort is stable, so ties stay in alphabetical order.
-            ranked.sort_by_key(|(rank, _)| *rank);
-            (list.ranks, list.entries) = ranked.into_iter().unzip();
-            list.rows(&list.entries).for_each(|(table, row)| digest.add(table, row, filter));
+            list.set_ranked_entries(ranked, &mut digest);
             list.valid.end = list.valid.end.min(now + RANKED_AGE_MAX_S);
         }
+
         list.entries.shrink_to_fit();
         list.digest = digest.finish();
         list
     }
 
+    /// Stores the entries in the order of their rank, and adds them to `digest`.
+    fn set_ranked_entries(&mut self, mut ranked: Vec<(Rank, TableRowRef)>, digest: &mut BlockListHasher) {
+        // The sort is stable, so ties stay in alphabetical order.
+        ranked.sort_by_key(|(rank, _)| *rank);
+        (self.ranks, self.entries) = ranked.into_iter().unzip();
+
+        for (table, row) in self.rows(&self.entries) {
+            digest.add(table, row, &self.filter);
+        }
+    }
+
     /// The entries of a value with this rank. If there are none, the empty range at which they would be.
     pub(super) fn entries_of(&self, rank: Rank, key: ValueKey<'_>) -> Range<usize> {
-        let start = self.ranks.partition_point(|it| *it < rank);
-        let end = if self.filter.is_ranked { self.ranks.partition_point(|it| *it <= rank) } else { self.len() };
+        let start = self.ranks.partition_point(|other| *other < rank);
+        let end = if self.filter.is_ranked { self.ranks.partition_point(|other| *other <= rank) } else { self.len() };
         let tied = self.entries.get(start..end).unwrap_or_default();
+
         let key_at = |position: &TableRowRef| self.row(*position).map(|(table, row)| self.filter.key(table, row));
-        let before = tied.partition_point(|it| key_at(it) < Some(key));
-        start + before..start + tied.partition_point(|it| key_at(it) <= Some(key))
+        let before = tied.partition_point(|other| key_at(other) < Some(key));
+        start + before..start + tied.partition_point(|other| key_at(other) <= Some(key))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -184,11 +216,14 @@ impl BlockListHasher {
     }
 }
 
-fn positions(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<(Prefix, TableRowRef)> {
+fn positions(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<PrefixedRow> {
     let mut all = Vec::with_capacity(parts.iter().map(|part| part.table.rows.len()).sum());
     for (part, table) in parts.iter().zip(0_u32..) {
         let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.concerns(row.form));
-        all.extend(rows.map(|(content, row)| (prefix(filter.text(&part.table, content)), TableRowRef { table, row })));
+        for (content, row) in rows {
+            let text = filter.text(&part.table, content);
+            all.push(PrefixedRow { prefix: prefix(text), position: TableRowRef { table, row } });
+        }
     }
     all
 }

@@ -39,7 +39,8 @@ impl ViewRefreshInputs<'_> {
         Ok(())
     }
 
-    /// An object with the sightings that count for every organisation, and the rows that single organisations dispute.
+    /// Applies sightings to an object's rows. Returns the object as every organisation sees it, and the rows that
+    /// single organisations dispute.
     pub(super) fn part(
         &self,
         handle: &ObjectHandle,
@@ -47,23 +48,30 @@ impl ViewRefreshInputs<'_> {
     ) -> Result<(BlockListObject, DisputedRows), StoreError> {
         let mut sighted = Vec::new();
         let mut disputed = DisputedRows::new();
+
         if !table.rows.is_empty() {
             let summaries = self.context.sightings.summaries_for_all(self.reader, handle)?;
             let has_sightings = !summaries.is_empty() || !self.false_positives.is_empty();
             let rows = if has_sightings { &*table.rows } else { &[] };
-            for (at, row) in rows.iter().enumerate() {
+
+            for (row_index, row) in rows.iter().enumerate() {
                 let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
                 self.false_positives.add_to(&mut sightings, self.reader, table.text(row));
 
+                // To save memory, keep only the reports that sightings have changed.
                 let report = row.report.with(sightings.common);
-                sighted.extend((report != row.report).then_some((at, report)));
+                if report != row.report {
+                    sighted.push((row_index, report));
+                }
+
                 for organisation in sightings.disputing_organisations() {
-                    let own = row.report.with(sightings.for_organisation(organisation));
-                    disputed.entry(*organisation).or_default().insert(at, own);
+                    let own_report = row.report.with(sightings.for_organisation(organisation));
+                    disputed.entry(*organisation).or_default().insert(row_index, own_report);
                 }
             }
         }
-        let part = BlockListObject {
+
+        let object = BlockListObject {
             benign: table.benign_rows(&self.guard),
             table,
             origin: handle.origin,
@@ -72,7 +80,7 @@ impl ViewRefreshInputs<'_> {
             standing: ListingStatus::Listed,
             base: None,
         };
-        Ok((part, disputed))
+        Ok((object, disputed))
     }
 
     /// Applies the guard and the growth limits.
@@ -82,6 +90,7 @@ impl ViewRefreshInputs<'_> {
             part.benign = part.table.benign_rows(&self.guard);
             by_source.entry(part.origin).or_default().push(part);
         }
+
         for (hub, parts) in by_source {
             let source = self.decisions.of(&hub);
             growth::apply_growth_limit(parts, &source, |part| self.find_base(part, &source))?;
@@ -89,39 +98,62 @@ impl ViewRefreshInputs<'_> {
         Ok(())
     }
 
+    /// Sets `part.base` to the object's last accepted version, against which its growth is measured.
     fn find_base(&self, part: &mut BlockListObject, source: &SourceDecisions) -> Result<(), StoreError> {
         let uuid = part.table.object.uuid;
         let revision = self.decisions.revision;
         if part.base.as_ref().is_some_and(|base| base.revision == revision) {
             return Ok(());
         }
+
         let is_accepted = |version: &ObjectHandle| {
             let stored = version.stored.0;
             stored <= source.accepted_until && !source.rejects(&uuid, stored)
         };
         let versions = self.versions_in_good_standing(&uuid)?;
-        let mut arrival = (part.stored, part.table.object.index.0);
-        for version in versions.iter().filter(|it| it.stored.0 > source.accepted_until) {
-            if self.reader.superseded_grant(version)?.is_some() {
-                arrival = (version.stored.0, version.object.index.0);
-                break;
-            }
-        }
+        let arrival = self.find_arrival(part, &versions, source)?;
         let accepted = versions.into_iter().rfind(is_accepted);
         let version = accepted.as_ref().map(|handle| handle.object);
-        let (has_row, replaceable) = match part.base.take().filter(|base| base.version == version) {
-            Some(same) => (same.has_row, same.replaceable),
-            None => match accepted.map_or(Ok(None), |handle| self.reader.extract::<BlockListExtract>(&handle))? {
-                Some(extracted) => {
-                    let earlier: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
-                    let has_row = part.table.rows.iter().map(|row| earlier.contains(part.table.text(row))).collect();
-                    (has_row, self.replaceable(&extracted, &part.table))
-                }
-                None => (Box::default(), 0),
-            },
+
+        // The earlier comparison still holds if it was made with the same version.
+        let (has_row, replaceable) = match (part.base.take(), accepted) {
+            (Some(previous), _) if previous.version == version => (previous.has_row, previous.replaceable),
+            (_, Some(handle)) => self.compare_with_accepted(&part.table, &handle)?,
+            (_, None) => (Box::default(), 0),
         };
+
         part.base = Some(LastAcceptedVersion { revision, version, has_row, replaceable, arrival });
         Ok(())
+    }
+
+    /// Returns the storage time and log index of the first visible version that is not yet accepted.
+    fn find_arrival(
+        &self,
+        part: &BlockListObject,
+        versions: &[ObjectHandle],
+        source: &SourceDecisions,
+    ) -> Result<(u64, u64), StoreError> {
+        for version in versions {
+            if version.stored.0 > source.accepted_until && self.reader.superseded_grant(version)?.is_some() {
+                return Ok((version.stored.0, version.object.index.0));
+            }
+        }
+        Ok((part.stored, part.table.object.index.0))
+    }
+
+    /// Computes [`LastAcceptedVersion::has_row`] and [`LastAcceptedVersion::replaceable`].
+    fn compare_with_accepted(
+        &self,
+        current: &BlockValueTable,
+        accepted: &ObjectHandle,
+    ) -> Result<(Box<[bool]>, usize), StoreError> {
+        let Some(extracted) = self.reader.extract::<BlockListExtract>(accepted)? else {
+            return Ok((Box::default(), 0));
+        };
+
+        let accepted_values: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
+        let has_row = current.rows.iter().map(|row| accepted_values.contains(current.text(row))).collect();
+        Ok((has_row, self.replaceable(&extracted, current)))
     }
 
     /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.

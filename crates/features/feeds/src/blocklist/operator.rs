@@ -13,6 +13,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::decisions::GrowthDecisions;
 use super::growth::{self, GROWTH_WINDOW_S};
 use super::pap::PapExclusionCheck;
 use super::part::{BlockListObject, ListingStatus};
@@ -62,6 +63,7 @@ impl BlockLists {
         let guard = self.context.publisher.benign.guard();
         let reader = self.own_reader(Arc::downgrade(&request));
         let probe = PapExclusionCheck { guard: &guard, filter: None };
+
         let mut is_withheld = false;
         for listed in reader.without_pap().newest(PAP_SAMPLE)? {
             if probe.has_values(&reader, &listed.handle)? {
@@ -73,43 +75,28 @@ impl BlockLists {
     }
 
     /// Applies and stores an operator's decision. Returns the source's domain and the number of values accepted or rejected.
-    pub fn order(&self, source: &str, order: GrowthAction) -> Result<(String, usize), ServiceError> {
+    pub fn order(&self, source: &str, action: GrowthAction) -> Result<(String, usize), ServiceError> {
         let membership = self.context.hub.membership();
         let now = self.now();
         let request = Arc::new(());
         let hub = membership.roster.find(source).map_err(ServiceError::usage)?;
-        let read = |view: &BlockListView| {
+
+        let summarise_hub = |view: &BlockListView| {
             let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == hub.id).collect();
-            let waiting = parts.iter().filter(|part| matches!(part.standing, ListingStatus::Waiting(_)));
-            let waiting: Vec<(ObjectUuid, u64)> = waiting.map(|part| (part.table.object.uuid, part.stored)).collect();
-            (summarise(&parts), waiting)
+            (summarise(&parts), list_waiting_versions(&parts))
         };
-        let (before, waiting) = self.with_own_view(Arc::downgrade(&request), read)?.unwrap_or_default();
-        if order == GrowthAction::Reject && waiting.is_empty() {
+        let (before, waiting) = self.with_own_view(Arc::downgrade(&request), summarise_hub)?.unwrap_or_default();
+        if action == GrowthAction::Reject && waiting.is_empty() {
             let error = ServiceError::usage(format!("no values of {} are waiting", hub.domain));
             return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
         }
-        self.decisions.change(|decisions| {
-            let accepted_until = decisions.of(&hub.id).accepted_until;
-            let source = decisions.source_mut(&hub.id);
-            match order {
-                GrowthAction::Accept => source.accept_until(now),
-                GrowthAction::AcceptRejected => {
-                    source.rejected.clear();
-                    source.accept_until(now);
-                }
-                GrowthAction::Reject => {
-                    for (uuid, stored) in &waiting {
-                        source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
-                    }
-                    // Exclude the current second, in which unreviewed objects may still arrive.
-                    source.accept_until(now.saturating_sub(1));
-                }
-                GrowthAction::Limit(limit) => source.limit = limit,
-            }
-        })?;
+
+        self.decisions.change(|decisions| record_action(decisions, &hub.id, action, &waiting, now))?;
+
+        // Update the list of waiting sources now, without waiting for the next background check.
         self.with_own_view(Arc::downgrade(&request), |view| self.sources(view, false))?;
-        let values = match order {
+
+        let values = match action {
             GrowthAction::Accept | GrowthAction::Reject => before.waiting,
             GrowthAction::AcceptRejected => before.waiting + before.rejected,
             GrowthAction::Limit(_) => 0,
@@ -127,36 +114,43 @@ impl BlockLists {
             objects.iter().for_each(|object| view.forget(object));
             Ok(())
         };
+
         let watching = cresset_tasks::spawn(self.clone().watch(stop.clone()));
         stop.run_until_cancelled(follower.removals(forget)).await;
         let _ = watching.await;
     }
 
+    /// Checks the growth of all sources after each change to the store, until `stop` is cancelled.
     async fn watch(self: Arc<Self>, stop: CancellationToken) {
         let mut commits = self.context.access.commits();
         loop {
+            // The check goes on only while `request` is alive.
             let lists = self.clone();
             let request = Arc::new(());
             let began = Instant::now();
-            let wanted = Arc::downgrade(&request);
-            let mut checking = cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check(wanted)));
-            let checked = stop.run_until_cancelled(&mut checking).await;
-            match checked {
+            let weak_request = Arc::downgrade(&request);
+            let mut check_task =
+                cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check(weak_request)));
+
+            let outcome = stop.run_until_cancelled(&mut check_task).await;
+            match outcome {
                 Some(Ok(Err(error))) => tracing::warn!(%error, "cannot check the growth of block lists"),
                 Some(_) => {}
                 None => {
                     // Cancel the check and wait for it, because it keeps the database open.
                     drop(request);
-                    let _ = checking.await;
+                    let _ = check_task.await;
                     return;
                 }
             }
+
+            // Pause in proportion to the time that the check took, so that it cannot occupy a core.
             let pause = (began.elapsed() * CHECK_PAUSE_FACTOR).clamp(CHECK_PAUSE_MIN, CHECK_PAUSE_MAX);
-            let next = async {
+            let wait_for_change = async {
                 sleep(pause).await;
                 let _ = timeout(CHECK_PAUSE_MAX - pause, commits.changed()).await;
             };
-            if stop.run_until_cancelled(next).await.is_none() {
+            if stop.run_until_cancelled(wait_for_change).await.is_none() {
                 return;
             }
         }
@@ -168,19 +162,25 @@ impl BlockLists {
         let now = self.now();
         let decisions = self.decisions.read()?;
         self.cache.free_evicted();
-        let settled = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
+        let cutoff = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
+
         let is_due = |hub: &HubId, parts: &[&BlockListObject]| {
             let accepted_until = decisions.of(hub).accepted_until;
             parts.iter().all(|part| !matches!(part.standing, ListingStatus::Waiting(_)))
-                && accepted_until < settled
+                && accepted_until < cutoff
                 && parts.iter().any(|part| accepted_until < part.stored)
         };
+
         let due = self.with_own_view(request, |view| {
             self.sources(view, false);
             Vec::from_iter(by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub))
         })?;
-        let Some(due) = due.filter(|due| !due.is_empty()) else { return Ok(()) };
-        self.decisions.change(|it| due.iter().for_each(|hub| it.source_mut(hub).accept_until(settled)))
+        let due = due.unwrap_or_default();
+        if due.is_empty() {
+            return Ok(());
+        }
+
+        self.decisions.change(|decisions| due.iter().for_each(|hub| decisions.source_mut(hub).accept_until(cutoff)))
     }
 
     /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
@@ -207,18 +207,21 @@ impl BlockLists {
     /// at 0 for sources with nothing waiting.
     fn sources(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
-        let status = |(hub, parts): (HubId, Vec<&BlockListObject>)| {
+        let mut sources = Vec::new();
+        for (hub, parts) in by_source(view) {
             let mut status = summarise(&parts);
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
             if all_limits || status.waiting > 0 {
                 status.limit = growth::limit(parts.into_iter(), &view.decisions.of(&hub));
             }
-            status
-        };
-        let mut sources: Vec<SourceStatus> = by_source(view).into_iter().map(status).collect();
+            sources.push(status);
+        }
         sources.sort_by(|one, other| one.source.cmp(&other.source));
+
+        // Warn only once, when a source begins to wait.
         let mut waiting = self.waiting.lock();
-        let earlier = std::mem::replace(&mut *waiting, sources.iter().filter(|it| it.waiting > 0).cloned().collect());
+        let now_waiting = sources.iter().filter(|status| status.waiting > 0).cloned().collect();
+        let earlier = std::mem::replace(&mut *waiting, now_waiting);
         for new in waiting.iter().filter(|new| earlier.iter().all(|known| known.source != new.source)) {
             tracing::warn!(
                 source = new.source.as_str(),
@@ -226,7 +229,42 @@ impl BlockLists {
                 "new block list values are waiting for approval; run `cresset blocklist status`"
             );
         }
+
         sources
+    }
+}
+
+/// Returns the UUID and storage time of each object that awaits a decision.
+fn list_waiting_versions(parts: &[&BlockListObject]) -> Vec<(ObjectUuid, u64)> {
+    let waiting = parts.iter().filter(|part| matches!(part.standing, ListingStatus::Waiting(_)));
+    waiting.map(|part| (part.table.object.uuid, part.stored)).collect()
+}
+
+/// Records an operator's action on the source `hub`. `waiting` has the UUID and storage time of its waiting objects.
+fn record_action(
+    decisions: &mut GrowthDecisions,
+    hub: &HubId,
+    action: GrowthAction,
+    waiting: &[(ObjectUuid, u64)],
+    now: u64,
+) {
+    let accepted_until = decisions.of(hub).accepted_until;
+    let source = decisions.source_mut(hub);
+
+    match action {
+        GrowthAction::Accept => source.accept_until(now),
+        GrowthAction::AcceptRejected => {
+            source.rejected.clear();
+            source.accept_until(now);
+        }
+        GrowthAction::Reject => {
+            for (uuid, stored) in waiting {
+                source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
+            }
+            // Exclude the current second, in which unreviewed objects may still arrive.
+            source.accept_until(now.saturating_sub(1));
+        }
+        GrowthAction::Limit(limit) => source.limit = limit,
     }
 }
 
@@ -254,6 +292,7 @@ fn summarise(parts: &[&BlockListObject]) -> SourceStatus {
             }
         }
     }
+
     status.waiting_objects.sort_by_key(|object| Reverse(object.values));
     status.waiting_objects.truncate(NAMED_OBJECTS_MAX);
     status

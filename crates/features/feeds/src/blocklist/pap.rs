@@ -33,20 +33,28 @@ impl PapExclusionCheck<'_> {
         earlier: Option<PapFinding>,
     ) -> Result<PapFinding, StoreError> {
         let guard_generation = self.guard.generation();
-        let earlier = earlier.filter(|it| it.guard_generation == guard_generation);
-        let (checkpoint, changed) = reader.changed_since(earlier.as_ref().map(|it| &it.checkpoint))?;
-        let withheld = match (changed, earlier.and_then(|it| it.withheld)) {
+        let earlier = earlier.filter(|finding| finding.guard_generation == guard_generation);
+        let (checkpoint, changed) = reader.changed_since(earlier.as_ref().map(|finding| &finding.checkpoint))?;
+
+        let withheld = match (changed, earlier.and_then(|finding| finding.withheld)) {
+            // The object that was found last time still qualifies.
             (Some(changed), Some(known)) if known.stored.0 >= since && !changed.contains(&known.object.uuid) => {
                 Some(known)
             }
+
+            // Nothing was withheld last time, so only a changed object can be now.
             (Some(changed), None) => {
-                self.first_withheld(reader, since, changed.iter().filter_map(|uuid| reader.current(uuid).transpose()))?
+                let handles = changed.iter().filter_map(|uuid| reader.current(uuid).transpose());
+                self.first_withheld(reader, since, handles)?
             }
+
+            // There is no usable earlier result.
             _ => {
                 let newest = reader.without_pap().newest(SEARCHED_MAX)?;
                 self.first_withheld(reader, since, newest.into_iter().map(|object| Ok(object.handle)))?
             }
         };
+
         Ok(PapFinding { withheld, checkpoint, guard_generation })
     }
 

@@ -78,7 +78,10 @@ impl BlockListObject {
     }
 
     pub(super) fn hash_content(&self, state: &mut impl Hasher) {
-        let base = self.base.as_ref().filter(|_| self.standing != ListingStatus::Listed).and_then(|base| base.version);
+        let base = match &self.base {
+            Some(base) if self.standing != ListingStatus::Listed => base.version,
+            _ => None,
+        };
         (self.table.id, &self.sighted, self.standing, base).hash(state);
     }
 

@@ -29,9 +29,13 @@ impl ValueTableRegistry {
     pub(super) fn get(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
         let digest = grant.digest();
-        let known = || find(self.tables.lock().get(&handle.object)?, digest);
-        let _loading = (handle.units > BATCHED_UNITS_MAX && known().is_none()).then(|| self.loading_large.lock());
-        match known() {
+        let find_loaded = || find(self.tables.lock().get(&handle.object)?, digest);
+
+        let must_load_large = handle.units > BATCHED_UNITS_MAX && find_loaded().is_none();
+        let _loading = if must_load_large { Some(self.loading_large.lock()) } else { None };
+
+        // Another request may have loaded the table while this one waited for the lock.
+        match find_loaded() {
             Some(table) => Ok(Some(table)),
             None => self.register(reader, handle, reader.extract::<BlockListExtract>(handle)?),
         }
@@ -48,6 +52,7 @@ impl ValueTableRegistry {
             handle.units <= BATCHED_UNITS_MAX && !self.tables.lock().contains_key(&handle.object)
         };
         let (batch, others): (Vec<_>, Vec<_>) = handles.into_iter().partition(is_batched);
+
         for (handle, extracted) in batch.iter().zip(reader.extracts::<BlockListExtract>(&batch)?) {
             visit(handle, self.register(reader, handle, extracted?)?)?;
         }
@@ -57,6 +62,8 @@ impl ValueTableRegistry {
         Ok(())
     }
 
+    /// Builds a table from `extracted` and registers it. If an equal table is already in use, returns that one
+    /// instead.
     fn register(
         &self,
         reader: &Reader<'_>,
@@ -65,16 +72,20 @@ impl ValueTableRegistry {
     ) -> Result<VisibleTable, StoreError> {
         let Some(extracted) = extracted else { return Ok(None) };
         let table = Arc::new(BlockValueTable::new(handle, extracted, reader.reported_at(handle)?));
+
+        // Before the map grows, drop the entries whose tables are no longer in use.
         let mut tables = self.tables.lock();
         if tables.len() == tables.capacity() {
             tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
             let live = tables.len();
             tables.reserve(live);
         }
+
         let variants = tables.entry(handle.object).or_default();
         if let Some(earlier) = find(variants, table.grant_digest) {
             return Ok(Some(earlier));
         }
+
         variants.retain(|table| table.strong_count() > 0);
         variants.push(Arc::downgrade(&table));
         Ok(Some(table))

@@ -34,39 +34,37 @@ pub(super) struct BlockListResponse<'a> {
 }
 
 impl BlockListResponse<'_> {
+    /// Builds the HTTP response: 304 if the client already has this list, and otherwise the list, streamed if it is
+    /// long.
     pub(super) fn respond(self) -> Response {
         let notices = self.notices();
         let list = self.list;
-        let comments = notices.iter().filter(|_| self.has_comments).map(|notice| list.syntax().comment(notice));
-        let comments: String = comments.collect();
+        let mut comments = String::new();
+        if self.has_comments {
+            comments.extend(notices.iter().map(|notice| list.syntax().comment(notice)));
+        }
+
         // The ETag is weak, because it ignores the serial number of an RPZ zone.
         let digest = NATIVE.digest(&[list.digest().as_slice(), comments.as_bytes()]);
         let etag = format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()));
-        let is_known = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
-        let skipped = list.counts.get(Outcome::Benign) + list.counts.get(Outcome::UnsafeWithoutScheme);
-        let headers = [
-            (ETAG, format!("W/{etag}")),
-            (CACHE_CONTROL, "private, no-cache".to_owned()),
-            (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
-            (RESULT_COUNT, list.len.to_string()),
-            (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
-            (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
-            (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
-            (HeaderName::from_static("x-tlp"), list.counts.strictest().to_string()),
-        ];
-        let withheld = self.is_withheld_by_pap.then_some([("x-withheld-by", "PAP")]);
+        let is_unchanged = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
+
+        let headers = build_headers(&list, &etag);
+        let pap_header = self.is_withheld_by_pap.then_some([("x-withheld-by", "PAP")]);
         let notice = (!notices.is_empty()).then(|| [("x-cresset-notice", notices.join(" "))]);
-        if is_known {
-            return (StatusCode::NOT_MODIFIED, headers, withheld, notice, ()).into_response();
+        if is_unchanged {
+            return (StatusCode::NOT_MODIFIED, headers, pap_header, notice, ()).into_response();
         }
+
         // Serial numbers wrap around (RFC 1982).
-        let mut start = list.syntax().heading(list.counts.strictest(), self.now as u32) + &comments;
+        let mut text = list.syntax().heading(list.counts.strictest(), self.now as u32) + &comments;
         if list.len < STREAMED_ENTRIES_MIN {
-            list.write(0, list.len, &mut start);
-            return (headers, withheld, notice, start).into_response();
+            list.write(0, list.len, &mut text);
+            return (headers, pap_header, notice, text).into_response();
         }
+
         let memory = LazyBodyMarker(list.bytes() + CHUNKS_BYTES);
-        let mut response = (headers, withheld, notice, streamed(start, Arc::new(list))).into_response();
+        let mut response = (headers, pap_header, notice, streamed(text, Arc::new(list))).into_response();
         response.extensions_mut().insert(memory);
         response
     }
@@ -75,10 +73,14 @@ impl BlockListResponse<'_> {
     fn notices(&self) -> Vec<String> {
         let counts = &self.list.counts;
         let mut notices = Vec::new();
-        let counted = |(count, reason): (usize, &str)| (count > 0).then(|| format!("Values that {reason}: {count}."));
+        let waiting = counts.get(Outcome::Waiting);
+
         if self.list.len == 0 {
             notices.push("The list is empty.".to_owned());
-            notices.extend(self.is_withheld_by_pap.then(|| PAP_NOTICE.to_owned()));
+            if self.is_withheld_by_pap {
+                notices.push(PAP_NOTICE.to_owned());
+            }
+
             let reasons = [
                 (counts.get(Outcome::Benign), "are known as benign"),
                 (counts.get(Outcome::UnsafeWithoutScheme), "would match too much without their scheme"),
@@ -87,18 +89,40 @@ impl BlockListResponse<'_> {
                 (counts.get(Outcome::NotRecent), "are older than `last`"),
                 (counts.get(Outcome::Rejected), "the hub's operator has rejected"),
             ];
-            notices.extend(reasons.into_iter().filter_map(counted));
-            if notices.len() == 1 && counts.get(Outcome::Waiting) == 0 {
+            for (count, reason) in reasons {
+                push_count_notice(&mut notices, count, reason);
+            }
+
+            let is_unexplained = notices.len() == 1 && waiting == 0;
+            if is_unexplained {
                 notices.push(
                     "This account sees no detection indicator that matches the format and the parameters.".to_owned(),
                 );
             }
         }
-        notices.extend(counted((
-            counts.get(Outcome::Waiting),
-            "wait for the hub's operator, because their source grew suddenly",
-        )));
+
+        push_count_notice(&mut notices, waiting, "wait for the hub's operator, because their source grew suddenly");
         notices
+    }
+}
+
+fn build_headers(list: &ServedBlockList, etag: &str) -> [(HeaderName, String); 8] {
+    let skipped = list.counts.get(Outcome::Benign) + list.counts.get(Outcome::UnsafeWithoutScheme);
+    [
+        (ETAG, format!("W/{etag}")),
+        (CACHE_CONTROL, "private, no-cache".to_owned()),
+        (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
+        (RESULT_COUNT, list.len.to_string()),
+        (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
+        (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
+        (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
+        (HeaderName::from_static("x-tlp"), list.counts.strictest().to_string()),
+    ]
+}
+
+fn push_count_notice(notices: &mut Vec<String>, count: usize, reason: &str) {
+    if count > 0 {
+        notices.push(format!("Values that {reason}: {count}."));
     }
 }
 

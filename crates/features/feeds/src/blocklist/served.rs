@@ -12,6 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::filter::{BlockListFilter, ValueKey};
 use super::list::MergedBlockList;
+use super::overlay::Disputes;
 use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 use super::view::BlockListView;
 
@@ -49,7 +50,8 @@ impl Segment {
 }
 
 impl ServedBlockList {
-    /// `shared` must have been built from `view` in its current state.
+    /// Applies one organisation's disputes to the `shared` list, without copying it. `shared` must have been built
+    /// from `view` in its current state.
     pub(super) fn new(
         shared: Arc<MergedBlockList>,
         view: &BlockListView,
@@ -60,6 +62,8 @@ impl ServedBlockList {
     ) -> Self {
         let filter = &shared.filter;
         let mut counts = shared.counts.clone();
+
+        // Judge each disputed value again, and collect the entries that differ from the shared list.
         let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<String>>::new();
         for (key, mut reports) in affected_values(view, organisation, filter) {
             // Use the time at which the list was built, to find the value under the rank that it had then.
@@ -67,12 +71,16 @@ impl ServedBlockList {
             let after = Verdict::of(&mut reports.own, filter, guard, grouper, now);
             counts.remove(before.outcome);
             counts.add(after.outcome);
+
             let entries = rendered(&reports.own, filter);
             if before.rank != after.rank || entries != rendered(&reports.shared, filter) {
+                // Remove the value from its old place, and put its entries at the new one.
                 replacements.insert((before.rank, key), Vec::new());
                 replacements.insert((after.rank, key), entries);
             }
         }
+
+        // Splice the replacements between the unchanged ranges of the shared list.
         let mut segments = Vec::new();
         let mut next = 0;
         for ((rank, key), entries) in replacements {
@@ -82,6 +90,7 @@ impl ServedBlockList {
             next = replaced.end;
         }
         segments.push(Segment::Shared(next..shared.len()));
+
         Self { len: segments.iter().map(Segment::len).sum(), truncated: 0, shared, segments, counts }
     }
 
@@ -137,28 +146,51 @@ fn affected_values<'a>(
 ) -> BTreeMap<ValueKey<'a>, Reports<'a>> {
     let mut values = BTreeMap::new();
     let Some(disputes) = view.overlays.disputes_of(organisation) else { return values };
-    let key_of = |it: &Candidate<'a, usize>| filter.concerns(it.row.form).then(|| filter.key(&it.part.table, it.row));
-    let shared_row = |object: &ObjectUuid, at: usize| Candidate::new(at, view.parts.get(object)?, at);
-    let reports_of = |value: &Candidate<'a, usize>| {
-        let rows = view.index().find(value.part.table.text(value.row));
-        let rows = rows.iter().filter_map(|(object, at)| shared_row(object, *at));
-        let mut reports = Reports::default();
-        for shared in rows.filter(|it| key_of(it) == key_of(value)) {
-            let disputed = disputes.get(&shared.part.table.object.uuid).and_then(|rows| rows.get(&shared.source));
-            let mut own = shared;
-            own.report = disputed.copied().unwrap_or(shared.report);
-            reports.shared.push(shared);
-            reports.own.push(own);
-        }
-        reports
-    };
+
     for (object, rows) in disputes {
-        for disputed in rows.keys().filter_map(|at| shared_row(object, *at)) {
-            let Some(key) = key_of(&disputed) else { continue };
-            values.entry(key).or_insert_with(|| reports_of(&disputed));
+        for row_index in rows.keys() {
+            let Some(disputed) = find_candidate(view, object, *row_index) else { continue };
+            let Some(key) = relevant_key(&disputed, filter) else { continue };
+            values.entry(key).or_insert_with(|| collect_reports(view, disputes, &disputed, filter));
         }
     }
     values
+}
+
+/// Collects all reports of `value` in the view, both as they are and with an organisation's `disputes` applied.
+fn collect_reports<'a>(
+    view: &'a BlockListView,
+    disputes: &Disputes,
+    value: &Candidate<'a, usize>,
+    filter: &BlockListFilter,
+) -> Reports<'a> {
+    let mut reports = Reports::default();
+    for (object, row_index) in view.index().find(value.part.table.text(value.row)) {
+        let Some(shared) = find_candidate(view, &object, row_index) else { continue };
+        // The index compares only hashes, so it can return rows with other values.
+        if relevant_key(&shared, filter) != relevant_key(value, filter) {
+            continue;
+        }
+
+        let disputed = disputes.get(&shared.part.table.object.uuid).and_then(|rows| rows.get(&row_index));
+        let mut own = shared;
+        own.report = disputed.copied().unwrap_or(shared.report);
+        reports.shared.push(shared);
+        reports.own.push(own);
+    }
+    reports
+}
+
+fn find_candidate<'a>(view: &'a BlockListView, object: &ObjectUuid, row_index: usize) -> Option<Candidate<'a, usize>> {
+    Candidate::new(row_index, view.parts.get(object)?, row_index)
+}
+
+/// Returns the key of a candidate's value, or `None` if the filter ignores such values.
+fn relevant_key<'a>(candidate: &Candidate<'a, usize>, filter: &BlockListFilter) -> Option<ValueKey<'a>> {
+    if !filter.concerns(candidate.row.form) {
+        return None;
+    }
+    Some(filter.key(&candidate.part.table, candidate.row))
 }
 
 fn rendered(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<String> {

@@ -67,21 +67,26 @@ impl BlockLists {
         }
     }
 
+    /// Refreshes `view`, and builds from it the block list for the reader's organisation.
     fn list_from(
         &self,
         view: &mut BlockListView,
         reader: &Reader<'_>,
         filter: &BlockListFilter,
     ) -> Result<ServedBlockList, HttpError> {
-        let common = reader.for_equal_rights();
-        let client = &common.principal().client;
-        let inputs = self.inputs(&common)?;
+        // All accounts with the same rights share the view, so it must not depend on this account.
+        let shared_reader = reader.for_equal_rights();
+        let client = &shared_reader.principal().client;
+        let inputs = self.inputs(&shared_reader)?;
         let guard = inputs.guard.clone();
-        let earlier = view.digest;
+
+        let previous_digest = view.digest;
         view.refresh(&inputs)?;
-        if view.digest != earlier {
-            self.cache.drop_lists(client, earlier);
+        if view.digest != previous_digest {
+            self.cache.drop_lists(client, previous_digest);
         }
+
+        // A full view drops its oldest objects. Refuse a list that would silently lack them.
         let now = self.now();
         if filter.since(now) < view.complete_since {
             let message = format!(
@@ -90,11 +95,14 @@ impl BlockLists {
             );
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
+
+        // Reuse the shared list if it is cached, and apply the organisation's own disputes on top.
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
-        let mut grouper = common.source_grouper();
+        let mut grouper = shared_reader.source_grouper();
         let merge = || MergedBlockList::new(view.parts.values(), filter, &guard, &mut grouper, now);
-        let shared = self.cache.list(key, now, merge);
-        let list = ServedBlockList::new(shared, view, &reader.principal().organisation, &guard, &mut grouper, now);
+        let shared_list = self.cache.list(key, now, merge);
+        let list = ServedBlockList::new(shared_list, view, &reader.principal().organisation, &guard, &mut grouper, now);
+
         if list.len > 0 {
             self.mark_in_use(now)?;
         }
@@ -140,7 +148,8 @@ impl BlockLists {
     /// Records when a block list was first served. A read-only gateway process defers to the writer; a full disk is ignored.
     fn mark_in_use(&self, now: u64) -> Result<(), ServiceError> {
         if self.decisions.read()?.in_use_since.is_none()
-            && let Err(error) = self.decisions.change(|it| it.in_use_since = it.in_use_since.or(Some(now)))
+            && let Err(error) =
+                self.decisions.change(|decisions| decisions.in_use_since = decisions.in_use_since.or(Some(now)))
         {
             tracing::debug!(%error, "cannot record that block lists are in use");
         }

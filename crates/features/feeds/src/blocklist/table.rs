@@ -60,32 +60,36 @@ impl BenignRows {
 }
 
 impl BlockValueTable {
-    /// A table whose indicators age from `reported` at the latest.
+    /// Builds the sorted table of an object's extracted values. Its indicators age from `reported` at the latest.
     pub(super) fn new(handle: &ObjectHandle, extracted: Extracted<ExtractedValue>, reported: UnixSeconds) -> Self {
         let object = handle.object;
         let mut values: Vec<_> = extracted.rows.iter().map(|value| (prefix(&value.text), value)).collect();
         values.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| one.1.text.cmp(&other.1.text)));
+
+        // Store all texts in one string, and only their offsets in the rows.
         let version_time = in_seconds(object.version.0);
         let mut rows = Vec::with_capacity(values.len());
         let mut texts = String::new();
         for (_, value) in values {
             // Skip values over 64 KiB, which never occur in network traffic.
-            if let (Ok(start), Ok(text_len), Ok(pattern_len)) =
-                (u32::try_from(texts.len()), u16::try_from(value.text.len()), u16::try_from(value.pattern.len()))
-            {
-                texts.extend([value.text.as_str(), value.pattern.as_str()]);
-                let report = value.times.report(version_time, reported);
-                rows.push(BlockValueRow {
-                    start,
-                    text_len,
-                    pattern_len,
-                    form: value.form(),
-                    tlp: value.tlp,
-                    indicator: value.indicator,
-                    report,
-                });
-            }
+            let Ok(start) = u32::try_from(texts.len()) else { continue };
+            let Ok(text_len) = u16::try_from(value.text.len()) else { continue };
+            let Ok(pattern_len) = u16::try_from(value.pattern.len()) else { continue };
+
+            texts.push_str(&value.text);
+            texts.push_str(&value.pattern);
+            let report = value.times.report(version_time, reported);
+            rows.push(BlockValueRow {
+                start,
+                text_len,
+                pattern_len,
+                form: value.form(),
+                tlp: value.tlp,
+                indicator: value.indicator,
+                report,
+            });
         }
+
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             object,
@@ -104,6 +108,7 @@ impl BlockValueTable {
         if let Some(known) = cached.as_ref().filter(|known| known.generation == generation) {
             return known.clone();
         }
+
         let benign = self.rows.iter().enumerate().filter(|(_, row)| row.form.is_benign(self.text(row), guard));
         cached.insert(Arc::new(BenignRows { generation, rows: benign.map(|(at, _)| at).collect() })).clone()
     }

@@ -104,23 +104,32 @@ impl Verdict {
         grouper: &mut SourceGrouper,
         now: u64,
     ) -> Self {
-        let released = candidates.iter().filter(|it| it.standing == ListingStatus::Listed);
+        // Assess the value from the reports that the growth limit does not hold back.
+        let released = candidates.iter().filter(|candidate| candidate.standing == ListingStatus::Listed);
         // Sources affect only the score, and one report is one source.
         let assessment = if candidates.len() > 1 && (filter.min_score > 0 || filter.is_ranked) {
-            let groups = grouper.group(&Vec::from_iter(released.clone().map(|it| &it.part.table.source)));
-            assess(groups.reporters.iter().copied().zip(released.map(|it| it.report)), now)
+            let sources: Vec<_> = released.clone().map(|candidate| &candidate.part.table.source).collect();
+            let groups = grouper.group(&sources);
+            assess(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
         } else {
-            assess(released.map(|it| (None, it.report)), now)
+            assess(released.map(|candidate| (None, candidate.report)), now)
         };
+
         if let Some(outcome) = screen(candidates, filter, guard) {
             candidates.clear();
             return Self { outcome, rank: Rank::default(), until: u64::MAX };
         }
-        candidates.retain(|it| it.standing == ListingStatus::Listed && it.report.is_valid(now));
+
+        // The remaining checks depend on the time, so the verdict records when it may change.
+        candidates.retain(|candidate| candidate.standing == ListingStatus::Listed && candidate.report.is_valid(now));
         let until = assessment.changes_at(filter.min_score).unwrap_or(u64::MAX);
-        let recent_until =
-            filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
-        let outcome = match (assessment.exclusion(filter.min_score), candidates.iter().map(|it| it.row.tlp).max()) {
+        let recent_until = match filter.span_s {
+            Some(span) => assessment.recent.saturating_add(span).saturating_add(1),
+            None => u64::MAX,
+        };
+
+        let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
+        let outcome = match (assessment.exclusion(filter.min_score), strictest_label) {
             (Some(ExclusionReason::LowScore { .. }), _) => Outcome::LowScore,
             (Some(_), _) | (None, None) => Outcome::Invalid,
             (None, Some(_)) if recent_until <= now => Outcome::NotRecent,
@@ -131,6 +140,7 @@ impl Verdict {
                 return Self { outcome: Outcome::Listed(tlp), rank, until: until.min(recent_until) };
             }
         };
+
         candidates.clear();
         Self { outcome, rank: Rank::default(), until }
     }
@@ -138,28 +148,33 @@ impl Verdict {
 
 /// Applies the checks that do not depend on the time. Returns an outcome if they exclude the value.
 fn screen<S>(candidates: &mut Vec<Candidate<'_, S>>, filter: &BlockListFilter, guard: &Guard) -> Option<Outcome> {
-    candidates.retain(|it| filter.admits(it.row.form, it.row.tlp));
+    candidates.retain(|candidate| filter.admits(candidate.row.form, candidate.row.tlp));
     if candidates.is_empty() {
         return Some(Outcome::Unwanted);
     }
-    candidates.retain(|it| !it.is_benign);
+
+    candidates.retain(|candidate| !candidate.is_benign);
     let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
     if filter.strips_scheme(first.row) && schemeless::is_unsafe(filter.text(&first.part.table, first.row), guard) {
         return Some(Outcome::UnsafeWithoutScheme);
     }
-    if candidates.iter().all(|it| it.standing == ListingStatus::Rejected) {
+
+    if candidates.iter().all(|candidate| candidate.standing == ListingStatus::Rejected) {
         return Some(Outcome::Rejected);
     }
-    candidates.iter().all(|it| it.standing != ListingStatus::Listed).then_some(Outcome::Waiting)
+    if candidates.iter().all(|candidate| candidate.standing != ListingStatus::Listed) {
+        return Some(Outcome::Waiting);
+    }
+    None
 }
 
 /// Keeps one report for each distinct set of Suricata rules, or else the one whose lines cover the others.
 fn keep_entries<S>(candidates: &mut Vec<Candidate<'_, S>>, syntax: BlockListSyntax) {
     if syntax == BlockListSyntax::Suricata {
-        candidates.sort_unstable_by_key(|it| (it.row.form.variant(syntax), it.pattern()));
-        candidates.dedup_by_key(|it| (it.row.form.variant(syntax), it.pattern()));
+        candidates.sort_unstable_by_key(|candidate| (candidate.row.form.variant(syntax), candidate.pattern()));
+        candidates.dedup_by_key(|candidate| (candidate.row.form.variant(syntax), candidate.pattern()));
     } else {
-        candidates.sort_unstable_by_key(|it| Reverse(it.row.form.variant(syntax)));
+        candidates.sort_unstable_by_key(|candidate| Reverse(candidate.row.form.variant(syntax)));
         candidates.truncate(1);
     }
 }

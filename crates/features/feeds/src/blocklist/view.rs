@@ -59,7 +59,29 @@ pub(super) struct BlockListView {
 }
 
 impl BlockListView {
+    /// Brings the view up to date with the store, the policy and the operators' decisions.
     pub(super) fn refresh(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
+        self.mark_stale_objects(inputs)?;
+
+        // The fields now hold all remaining work. If this request is cancelled, the next one continues it.
+        while let Some(first) = self.unread_from {
+            self.unread_from = self.read_from(inputs, first)?;
+        }
+
+        let stale = self.stale.clone();
+        let handles = stale.iter().filter_map(|uuid| inputs.reader.current(uuid).transpose());
+        self.is_unsettled |= self.reload(inputs, handles, stale.clone())?;
+        self.stale.clear();
+
+        if self.is_unsettled {
+            self.settle(inputs)?;
+            self.is_unsettled = false;
+        }
+        Ok(())
+    }
+
+    /// Records which objects must be loaded again: those that changed since the last refresh, or else all of them.
+    fn mark_stale_objects(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
         let ViewRefreshInputs { reader, guard, decisions, false_positives, .. } = inputs;
         if let Some(before) = &self.false_positives {
             self.stale.append(&mut inputs.context.sightings.objects_affected(before, false_positives)?);
@@ -67,33 +89,25 @@ impl BlockListView {
         self.false_positives = Some(false_positives.clone());
 
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
-        // A withdrawal can make room for the objects that did not fit.
+        // If the view is full, a withdrawal can make room for objects that did not fit, which only a full pass finds.
         let is_gone = |uuid: &ObjectUuid| !matches!(reader.current(uuid), Ok(Some(_)));
         let changed = changed.filter(|changed| self.complete_since == 0 || !changed.iter().any(is_gone));
+
         self.is_unsettled |= !self.stale.is_empty()
             || self.decisions.revision != decisions.revision
             || self.guard_generation != guard.generation();
+
         if let Some(mut changed) = changed {
             self.stale.append(&mut changed);
         } else {
+            // Start a pass over all objects, from the lowest UUID.
             self.stale.clear();
             self.complete_since = 0;
             self.unread_from = Some(ObjectUuid([0; 16]));
             self.is_unsettled = true;
         }
-        // The fields now hold all remaining work. If this request is cancelled, the next one continues it.
+
         self.checkpoint = Some(checkpoint);
-        while let Some(first) = self.unread_from {
-            self.unread_from = self.read_from(inputs, first)?;
-        }
-        let stale = self.stale.clone();
-        let handles = stale.iter().filter_map(|uuid| reader.current(uuid).transpose());
-        self.is_unsettled |= self.reload(inputs, handles, stale.clone())?;
-        self.stale.clear();
-        if self.is_unsettled {
-            self.settle(inputs)?;
-            self.is_unsettled = false;
-        }
         Ok(())
     }
 
@@ -108,6 +122,7 @@ impl BlockListView {
         let mut handles = inputs.reader.scan(&query).take(PASS_STEP + 1).collect::<Result<Vec<_>, _>>()?;
         let next = handles.get(PASS_STEP).map(|handle| handle.object.uuid);
         handles.truncate(PASS_STEP);
+
         let known = self.parts.range(first..).map(|(uuid, _)| *uuid);
         let known = known.take_while(|uuid| next.is_none_or(|next| *uuid < next)).collect();
         self.reload(inputs, handles.into_iter().map(Ok), known)?;
@@ -141,6 +156,7 @@ impl BlockListView {
             if batch.is_empty() {
                 break;
             }
+
             batch.retain(|handle| handle.stored.0 >= self.complete_since);
             inputs.tables.get_all(inputs.reader, batch, |handle, table| {
                 outdated.remove(&handle.object.uuid);
@@ -148,6 +164,7 @@ impl BlockListView {
                 Ok(())
             })?;
         }
+
         for uuid in &outdated {
             is_changed |= self.remove(uuid).is_some();
         }
@@ -164,11 +181,13 @@ impl BlockListView {
         let uuid = &handle.object.uuid;
         let old = self.remove(uuid);
         let Some(table) = table else { return Ok(old.is_some()) };
+
         let (mut new, disputed) = inputs.part(handle, table)?;
         self.overlays.set_disputes(uuid, disputed);
         new.base = old.filter(|old| old.table.id == new.table.id).and_then(|old| old.base);
         self.weight += weight(&new);
         self.parts.insert(*uuid, new);
+
         if self.weight > VALUES_MAX {
             self.trim(VALUES_MAX / 10 * 9);
         }
@@ -198,13 +217,15 @@ impl BlockListView {
     fn settle(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
         inputs.settle(&mut self.parts)?;
         self.guard_generation = inputs.guard.generation();
+
         let mut hasher = HASHER.build_hasher();
         hasher.write_u64(self.guard_generation);
         self.parts.values().filter(|part| !part.table.rows.is_empty()).for_each(|part| part.hash_content(&mut hasher));
         if hasher.finish() != self.digest {
             self.index = OnceLock::new();
         }
-        (self.digest, self.decisions) = (hasher.finish(), inputs.decisions.clone());
+        self.digest = hasher.finish();
+        self.decisions = inputs.decisions.clone();
         Ok(())
     }
 }

@@ -27,7 +27,7 @@ outbound_section! {
         /// Where the list is.
         pub url: String,
         /// Seconds between downloads.
-        #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
+        #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
         /// A file with the value of the header `key_header`.
         pub key_file: Option<PathBuf>,
@@ -60,7 +60,7 @@ outbound_section! {
     paths: key_file
 }
 
-const fn hourly() -> u64 {
+const fn default_interval_s() -> u64 {
     3_600
 }
 
@@ -82,6 +82,7 @@ impl ListSourceConfig {
         ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())
             .map_err(|error| error.cause)?;
         options(self.label.as_deref(), None).map_err(|error| error.message)?;
+
         if self.max_drop > Some(100) {
             return Err("invalid `max_drop`: expected 0 to 100 per cent".to_owned());
         }

@@ -33,31 +33,39 @@ pub(crate) struct ListConnector {
 }
 
 impl Connector for ListConnector {
+    /// Downloads the list and, if it has changed, publishes it as the next edition.
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         // Public servers limit downloads, so do not spend one on an edition that cannot go out.
         self.publisher.check_ready().map_err(|reason| Problem::new(format!("the hub cannot publish: {reason}")))?;
         let query = self.config.query();
         let retain_s = self.publisher.order(&query)?.retain_s;
+
         let now = self.hub.now().0;
         if now >= self.conditions_expire {
             self.conditions.clear();
         }
         let Some(download) = self.download().await? else { return Ok(StepProgress::Idle) };
+
+        // Forget the old validators first, so that the list is downloaded again if publishing fails.
         self.conditions.clear();
         let response = self.publisher.publish_list(FeedPublisher::Connector, download.body, query).await?;
+
         let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref());
-        self.handle.set_problem(unreleased.map(|why| {
+        if let Some(unreleased) = unreleased {
             let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
-            Problem::hinted(format!("no other hub gets the list: {}", why.reason), hint)
-        }));
-        if unreleased.is_none() {
-            for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
-                if let Some(value) = download.headers.get(validator) {
-                    self.conditions.insert(condition, value.clone());
-                }
-            }
-            self.conditions_expire = now + (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4);
+            let problem = Problem::hinted(format!("no other hub gets the list: {}", unreleased.reason), hint);
+            self.handle.set_problem(Some(problem));
+            return Ok(StepProgress::Idle);
         }
+        self.handle.set_problem(None);
+
+        // Make the next downloads conditional, but stop well before the edition needs renewal or expires.
+        for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
+            if let Some(value) = download.headers.get(validator) {
+                self.conditions.insert(condition, value.clone());
+            }
+        }
+        self.conditions_expire = now + (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4);
         Ok(StepProgress::Idle)
     }
 }
@@ -80,12 +88,14 @@ impl ListConnector {
         let url = self.config.location().map_err(Problem::new)?;
         let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
         let mut headers = self.conditions.clone();
+
         if let Some(file) = &self.config.key_file {
             let secret = read_secret(file).map_err(Problem::new)?;
             let mut key = HeaderValue::from_str(&secret).map_err(Problem::new)?;
             key.set_sensitive(true);
             headers.insert(self.config.key_header().map_err(Problem::new)?, key);
         }
+
         let request = remote.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
         let response = remote.send(request.headers(headers), LIST_BYTES_MAX).await?;
         match response.status {

@@ -91,6 +91,7 @@ pub(crate) async fn post(
             "A feed needs an account that may publish without review. Ask the hub's operator.",
         ));
     }
+
     let Query(params) = params.map_err(|error| HttpError::bad_request(error.body_text()))?;
     let query = PublishQuery {
         feed: Some(name),
@@ -105,15 +106,18 @@ pub(crate) async fn post(
         dry_run: params.dry_run.unwrap_or_default(),
         ..PublishQuery::default()
     };
+
     let list = read_body(body, LIST_BYTES_MAX).await?;
     if context.publisher.check_ready().is_err() {
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "The hub cannot publish at the moment."));
     }
+
     // In a task of its own, so that a client that disconnects cannot keep a publish out of the access log.
     let published = cresset_tasks::spawn(publish(context, caller, list, query)).await;
     published.map_err(|error| HttpError::internal(&error))?.map(Json)
 }
 
+/// Publishes an uploaded list for the caller's organisation, and reports what became of it.
 async fn publish(
     context: GatewayContext,
     caller: Caller,
@@ -122,16 +126,19 @@ async fn publish(
 ) -> Result<EditionReceipt, HttpError> {
     let _permit = IMPORTS.acquire().await;
     let is_dry_run = query.dry_run;
-    let by = FeedPublisher::Organisation(caller.organisation.uuid);
-    let mut response = context.publisher.publish_list(by, list, query).await?;
+    let publisher = FeedPublisher::Organisation(caller.organisation.uuid);
+    let mut response = context.publisher.publish_list(publisher, list, query).await?;
     let object = response.objects.pop().unwrap_or_default();
     let FeedChange { added, dropped, kept, unchanged, .. } = object.feed.unwrap_or_default();
+
+    // Only a new edition goes into the access log.
     if !is_dry_run && !unchanged {
         let uuid = ObjectUuid::parse_hyphenated(&object.uuid).map_err(|error| HttpError::internal(&error))?;
         let reader = context.access.reader(caller.principal(), OUTPUT, Weak::new());
         cresset_tasks::block_in_place(|| reader.record(AccessAction::Published, &uuid))?;
     }
-    let reason = object.not_released.map(|why| why.reason);
+
+    let reason = object.not_released.map(|unreleased| unreleased.reason);
     let state = match response.hold {
         Some(_) => "on-hold",
         None if is_dry_run => "planned",
@@ -139,6 +146,7 @@ async fn publish(
         None if reason.is_some() => "not-released",
         None => "published",
     };
+
     Ok(EditionReceipt {
         uuid: object.uuid,
         version: object.version,
