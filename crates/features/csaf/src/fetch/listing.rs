@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
@@ -49,74 +50,138 @@ pub(super) async fn read(
     since: Option<Date>,
     report: &mut FetchSummary,
 ) -> Result<Vec<ListedAdvisory>> {
-    let distributions = source.distributions.iter();
-    let mut lists: Vec<AdvisoryList> =
-        distributions.clone().flat_map(|it| &it.rolie).flat_map(|it| it.feeds.clone()).collect();
+    let mut lists = find_feeds(&source.distributions);
     let has_feeds = !lists.is_empty();
     if !has_feeds {
-        let of_2_0 = |it: &Distribution| it.directory_url.clone().map(|url| AdvisoryList { tlp_label: None, url });
-        lists.extend(distributions.filter_map(|it| it.directory.clone().or_else(|| of_2_0(it))));
+        lists = find_directories(&source.distributions);
     }
     if lists.is_empty() || lists.len() > LISTS_MAX {
         return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
     }
+
     let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
-    let mut files = BTreeMap::<Url, ListedAdvisory>::new();
-    let mut is_any_open = false;
-    let mut fault = None;
-    let mut strictest_unread = Tlp::Clear;
+    let mut listing = MergedListing::new(since);
     for list in lists {
-        let faults = report.faults;
-        let listed = if has_feeds { feed(source, &list, report).await } else { directory(source, &list, report).await };
+        let faults_before = report.faults;
+        let result = if has_feeds { feed(source, &list, report).await } else { directory(source, &list, report).await };
+
         // A list that is missing, or that this hub may not access, does not affect the label of any advisory.
-        let is_incomplete = match &listed {
-            Ok(_) => report.faults > faults,
+        let is_incomplete = match &result {
+            Ok(_) => report.faults > faults_before,
             Err(error) => !matches!(error, FetchError::Status { status: 401 | 403 | 404 | 410, .. }),
         };
         if is_incomplete {
-            strictest_unread = strictest_unread.max(list.label().unwrap_or(Tlp::AmberStrict));
+            listing.mark_incomplete(&list);
         }
-        let listed = match listed {
-            // Providers also advertise lists that only their customers may access.
-            Err(error @ FetchError::Status { status: 401 | 403, .. }) => {
-                tracing::debug!(%error, "access to a list of advisories was denied");
-                fault = fault.or(Some(error));
-                continue;
-            }
+
+        match result {
+            Ok(files) => listing.add_files(files)?,
             Err(error) if error.is_throttled() => return Err(error),
-            Err(error) => {
-                report.skip_list(&match &error {
-                    FetchError::Outbound(cause) => format!("{}: {cause}", list.url),
-                    named => named.to_string(),
-                });
-                fault = Some(error);
+            Err(error) => listing.record_error(&list, error, report),
+        }
+    }
+
+    listing.into_sorted_files()
+}
+
+fn find_feeds(distributions: &[Distribution]) -> Vec<AdvisoryList> {
+    distributions
+        .iter()
+        .filter_map(|distribution| distribution.rolie.as_ref())
+        .flat_map(|rolie| rolie.feeds.clone())
+        .collect()
+}
+
+fn find_directories(distributions: &[Distribution]) -> Vec<AdvisoryList> {
+    let mut directories = Vec::new();
+    for distribution in distributions {
+        if let Some(list) = &distribution.directory {
+            directories.push(list.clone());
+        } else if let Some(url) = &distribution.directory_url {
+            // A directory has no TLP label in CSAF 2.0.
+            directories.push(AdvisoryList { tlp_label: None, url: url.clone() });
+        }
+    }
+    directories
+}
+
+/// The advisories of all lists that were read so far, each URL once.
+struct MergedListing {
+    /// Files that were last changed before this time are left out.
+    since: Option<Timestamp>,
+    files: BTreeMap<Url, ListedAdvisory>,
+    has_readable_list: bool,
+    /// The error to return if no list is readable.
+    error: Option<FetchError>,
+    /// The strictest label among the lists that could not be read in full.
+    strictest_unread: Tlp,
+}
+
+impl MergedListing {
+    fn new(since: Option<Timestamp>) -> Self {
+        Self { since, files: BTreeMap::new(), has_readable_list: false, error: None, strictest_unread: Tlp::Clear }
+    }
+
+    fn mark_incomplete(&mut self, list: &AdvisoryList) {
+        self.strictest_unread = self.strictest_unread.max(list.label().unwrap_or(Tlp::AmberStrict));
+    }
+
+    /// Adds the files of one list. Fails once the provider lists too many.
+    fn add_files(&mut self, files: Vec<ListedAdvisory>) -> Result<()> {
+        self.has_readable_list = true;
+
+        for file in files {
+            if file.time().is_some_and(|time| Some(time) < self.since) {
                 continue;
             }
-            Ok(listed) => listed,
-        };
-        is_any_open = true;
-        for file in listed.into_iter().filter(|file| file.time().is_none_or(|time| Some(time) >= since)) {
+
             // A file in several lists gets the strictest of their labels. An unlabelled list counts as AMBER+STRICT.
             let strictness = |file: &ListedAdvisory| file.label.unwrap_or(Tlp::AmberStrict);
-            if files.get(&file.url).is_none_or(|known| strictness(known) < strictness(&file)) {
-                files.insert(file.url.clone(), file);
+            if self.files.get(&file.url).is_none_or(|known| strictness(known) < strictness(&file)) {
+                self.files.insert(file.url.clone(), file);
             }
         }
-        if files.len() > FILES_MAX {
+
+        if self.files.len() > FILES_MAX {
             return Err(Invalid(format!(
                 "the provider lists more than {FILES_MAX} advisories; set `since` to fetch only newer ones"
             )));
         }
+        Ok(())
     }
-    if let Some(error) = fault.filter(|_| !is_any_open) {
-        return Err(error);
+
+    /// Records why `list` could not be read.
+    fn record_error(&mut self, list: &AdvisoryList, error: FetchError, report: &mut FetchSummary) {
+        // Providers also advertise lists that only their customers may access.
+        if matches!(error, FetchError::Status { status: 401 | 403, .. }) {
+            tracing::debug!(%error, "access to a list of advisories was denied");
+            self.error.get_or_insert(error);
+            return;
+        }
+
+        let reason = match &error {
+            FetchError::Outbound(cause) => format!("{}: {cause}", list.url),
+            other => other.to_string(),
+        };
+        report.skip_list(&reason);
+        self.error = Some(error);
     }
-    let mut files: Vec<ListedAdvisory> = files.into_values().collect();
-    for file in &mut files {
-        file.is_label_in_doubt = file.label.is_some_and(|label| label < strictest_unread);
+
+    /// Returns the files, latest first, or the recorded error if no list was readable.
+    fn into_sorted_files(self) -> Result<Vec<ListedAdvisory>> {
+        if !self.has_readable_list
+            && let Some(error) = self.error
+        {
+            return Err(error);
+        }
+
+        let mut files: Vec<ListedAdvisory> = self.files.into_values().collect();
+        for file in &mut files {
+            file.is_label_in_doubt = file.label.is_some_and(|label| label < self.strictest_unread);
+        }
+        files.sort_by_cached_key(|file| std::cmp::Reverse(file.time()));
+        Ok(files)
     }
-    files.sort_by_cached_key(|file| std::cmp::Reverse(file.time()));
-    Ok(files)
 }
 
 impl AdvisoryList {
@@ -137,6 +202,7 @@ async fn feed(
 ) -> Result<Vec<ListedAdvisory>> {
     let url = resolve(&source.url, &list.url)?;
     let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
+
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
         let entry = serde_json::from_str::<RolieEntry>(entry.get());
         let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
@@ -153,10 +219,12 @@ async fn directory(
     let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
     let changes = source.get(&url, LIST_BYTES_MAX).await?;
     let changes = String::from_utf8_lossy(&changes);
+
     // Some servers return an HTML page for a missing file. Its lines must not be fetched as advisories.
     if changes.trim_start().starts_with('<') {
         return Err(Invalid(format!("{url} is not CSV")));
     }
+
     let lines = changes.trim_start_matches('\u{feff}').lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let listed = lines.map(|(line, number): (_, usize)| {
         let fields =

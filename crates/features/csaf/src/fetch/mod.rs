@@ -64,34 +64,57 @@ impl CsafFetcher {
     pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
         let source = RemoteProvider::open(&self.config).await?;
         let mut report = FetchSummary::new(&self.config.name);
-        let mut new = Vec::new();
-        for file in listing::read(&source, self.config.since, &mut report).await? {
-            let (row, mark) = record_of(&file);
-            if self.state.get(&row)? == Some(mark) { report.skipped += 1 } else { new.push(file) }
-        }
+        let listed_files = listing::read(&source, self.config.since, &mut report).await?;
+        let new_files = self.select_unprocessed(listed_files, &mut report)?;
+
         let source = &source;
         let now = self.hub.now().0;
-        let downloads = new.into_iter().map(|file| async move { (source.verified(&file, now).await, file) });
+        let downloads = new_files.into_iter().map(|file| async move { (source.verified(&file, now).await, file) });
         let mut downloads = futures::stream::iter(downloads).buffered(DOWNLOADS_MAX);
+
         let mut batch = AdvisoryBatch::default();
         let mut outcome = Ok(());
-        let mut outages = 0;
+        let mut outages_in_a_row = 0;
         while let Some((document, file)) = downloads.next().await {
-            outages = if document.as_ref().is_err_and(FetchError::is_outage) { outages + 1 } else { 0 };
+            outages_in_a_row =
+                if document.as_ref().is_err_and(FetchError::is_outage) { outages_in_a_row + 1 } else { 0 };
+
             match document {
                 Ok(document) => self.accept(file, document, &mut batch, &mut report).await?,
                 Err(error) if error.is_throttled() => outcome = Err(error),
                 Err(error) => report.fail(&file.url, &error.to_string()),
             }
-            if outcome.is_ok() && outages % OUTAGES_PER_CHECK == 1 {
+
+            // Tell an unavailable file from a provider that is down, by asking for its metadata.
+            if outcome.is_ok() && outages_in_a_row % OUTAGES_PER_CHECK == 1 {
                 outcome = source.get(&source.url, METADATA_BYTES_MAX).await.map(drop);
             }
             if outcome.is_err() {
                 break;
             }
         }
+
+        // Publish what was verified even if the run ended early.
         self.publish(batch, &mut report).await?;
         outcome.map(|()| report)
+    }
+
+    /// Returns the files that no earlier run has processed in their present state, and counts the others as skipped.
+    fn select_unprocessed(
+        &self,
+        files: Vec<ListedAdvisory>,
+        report: &mut FetchSummary,
+    ) -> Result<Vec<ListedAdvisory>, StoreError> {
+        let mut unprocessed = Vec::new();
+        for file in files {
+            let (row, mark) = record_of(&file);
+            if self.state.get(&row)? == Some(mark) {
+                report.skipped += 1;
+            } else {
+                unprocessed.push(file);
+            }
+        }
+        Ok(unprocessed)
     }
 
     /// Marks a file as processed, so that it is skipped until the provider changes it.

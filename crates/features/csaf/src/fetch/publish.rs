@@ -29,9 +29,16 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Advisories that await publishing, all from lists with the same TLP label.
 #[derive(Default)]
 pub(super) struct AdvisoryBatch {
-    files: BTreeMap<ObjectUuid, (ListedAdvisory, Vec<u8>, RevisionRecord)>,
+    files: BTreeMap<ObjectUuid, PendingAdvisory>,
     label: Option<Tlp>,
     bytes: usize,
+}
+
+/// A verified advisory in a batch.
+struct PendingAdvisory {
+    file: ListedAdvisory,
+    document: Vec<u8>,
+    revision: RevisionRecord,
 }
 
 /// The stored fingerprint of a published revision, used to detect changes to its file.
@@ -74,20 +81,28 @@ impl CsafFetcher {
             Ok(head) => head,
             Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
         };
+
+        // An advisory without a TLP gets that of its list, which is unsafe while a stricter list may also contain
+        // it.
         if label.is_none() && file.is_label_in_doubt {
             report.fail(&file.url, "no TLP stated: deferred until the stricter TLP feeds can be read");
             return Ok(());
         }
+
         let revision = RevisionRecord::new(&advisory, &document, label.or(file.label));
         let uuid = advisory.uuid();
+
+        // A batch has one label, and at most one revision of each advisory.
         let is_full = batch.files.len() >= BATCH_FILES_MAX || batch.bytes >= BATCH_BYTES_MAX;
         if is_full || batch.label != file.label || batch.files.contains_key(&uuid) {
             self.publish(std::mem::take(batch), report).await?;
         }
+
         match self.claim(&advisory).map_err(|error| FetchError::Paused(error.message))? {
             RevisionStatus::New => {
-                (batch.label, batch.bytes) = (file.label, batch.bytes + document.len());
-                batch.files.insert(uuid, (file, document, revision));
+                batch.label = file.label;
+                batch.bytes += document.len();
+                batch.files.insert(uuid, PendingAdvisory { file, document, revision });
             }
             RevisionStatus::Current => self.compare(&file, uuid, &revision, report)?,
             RevisionStatus::Other => self.skip(&file, report)?,
@@ -108,29 +123,37 @@ impl CsafFetcher {
             self.state.set(&revision.row, &revision.value)?;
             return self.skip(file, report);
         };
-        if revision.value.first() > published.first() {
+
+        // A record is the rank of the TLP, in one byte, followed by the file's digest.
+        let has_stricter_tlp = revision.value.first() > published.first();
+        let has_same_content = revision.value.get(1..) == published.get(1..);
+
+        if has_stricter_tlp {
             // Not marked as processed, so every run reports it until the operator withdraws it or the provider revises it.
             let remedy = format!("run `cresset withdraw {}`", uuid.hyphenated());
             report.fail(&file.url, &format!("its TLP became stricter without a new revision: {remedy}"));
-            Ok(())
-        } else if revision.value.get(1..) == published.get(1..) {
-            self.skip(file, report)
-        } else {
-            report.fail(&file.url, "it changed without a new revision, so the hub keeps the earlier content");
-            self.finish(file)
+            return Ok(());
         }
+        if has_same_content {
+            return self.skip(file, report);
+        }
+
+        report.fail(&file.url, "it changed without a new revision, so the hub keeps the earlier content");
+        self.finish(file)
     }
 
     /// Claims a revision for this provider, unless it is known or has another owner. The document's publisher field is untrusted.
     fn claim(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
         let object = advisory.uuid();
         let organisation = source_organisation(&format!("csaf/{}", self.config.name));
+
         // Release 0.2.0 recorded ownership in the fetcher's state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
             self.publisher.adopt(&object, &organisation)?;
         }
         let claim =
             OwnershipClaim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
+
         // Never republish an advisory that the operator has withdrawn.
         let newest = self.publisher.known_versions(&object)?.pop();
         let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
@@ -141,47 +164,67 @@ impl CsafFetcher {
         if is_known {
             return Ok(RevisionStatus::Current);
         }
+
         self.publisher.claim(&claim).map(|()| RevisionStatus::New)
     }
 
+    /// Publishes a batch. An invalid advisory fails the whole request, so a rejected batch is halved until it is
+    /// isolated.
     pub(super) async fn publish(&self, batch: AdvisoryBatch, report: &mut FetchSummary) -> Result<()> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
-            let documents: Vec<&[u8]> = part.iter().map(|(_, (_, document, _))| document.as_slice()).collect();
-            let documents = documents.join(&b'\n');
-            match (self.release(documents, batch.label).await, part.as_slice()) {
-                (Ok(answer), _) => {
-                    for (uuid, (file, _, revision)) in &part {
-                        let object = answer.objects.iter().find(|object| object.uuid == uuid.hyphenated());
-                        match object.and_then(|object| object.refused.as_ref()) {
-                            // The rejection may be temporary, so the file is retried in the next run.
-                            Some(reason) => report.refuse(&file.url, reason),
-                            None => {
-                                report.published += 1;
-                                self.state.set(&revision.row, &revision.value)?;
-                                self.finish(file)?;
-                            }
-                        }
+            let documents: Vec<&[u8]> = part.iter().map(|(_, advisory)| advisory.document.as_slice()).collect();
+            let body = documents.join(&b'\n');
+
+            match self.release(body, batch.label).await {
+                Ok(response) => {
+                    for (uuid, advisory) in part {
+                        self.record_result(uuid, advisory, &response, report)?;
                     }
                 }
-                (Err(error), _) if error.kind != ErrorKind::Invalid => return Err(FetchError::Paused(error.message)),
-                (Err(error), [(_, (file, ..))]) => self.refuse(file, &error.message, report)?,
-                // Bisect the batch to isolate the invalid advisory.
-                (Err(_), _) => {
-                    let second = part.split_off(part.len() / 2);
-                    parts.extend([second, part]);
+                // The fault is the hub's, so smaller parts would fail too.
+                Err(error) if error.kind != ErrorKind::Invalid => return Err(FetchError::Paused(error.message)),
+                Err(error) => {
+                    if let [(_, invalid)] = part.as_slice() {
+                        self.refuse(&invalid.file, &error.message, report)?;
+                    } else {
+                        let second_half = part.split_off(part.len() / 2);
+                        parts.extend([second_half, part]);
+                    }
                 }
             }
         }
+
         Ok(())
+    }
+
+    /// Records whether the hub published or refused one advisory of a request.
+    fn record_result(
+        &self,
+        uuid: &ObjectUuid,
+        advisory: &PendingAdvisory,
+        response: &PublishResponse,
+        report: &mut FetchSummary,
+    ) -> Result<(), StoreError> {
+        let object = response.objects.iter().find(|object| object.uuid == uuid.hyphenated());
+        if let Some(reason) = object.and_then(|object| object.refused.as_ref()) {
+            // The rejection may be temporary, so the file is retried in the next run.
+            report.refuse(&advisory.file.url, reason);
+            return Ok(());
+        }
+
+        report.published += 1;
+        self.state.set(&advisory.revision.row, &advisory.revision.value)?;
+        self.finish(&advisory.file)
     }
 
     /// Publishes advisories. `label` applies to those that state no TLP.
     async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishResponse, ServiceError> {
-        let order = PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
+        let parameters =
+            PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let options = IntakeOptions { label, ..IntakeOptions::default() };
-        let (native, order) = self.publisher.take_in(documents, options, None, order).await?;
-        self.publisher.release(unattended_release(native, order)).await
+        let (native, parameters) = self.publisher.take_in(documents, options, None, parameters).await?;
+        self.publisher.release(unattended_release(native, parameters)).await
     }
 
     fn refuse(&self, file: &ListedAdvisory, reason: &str, report: &mut FetchSummary) -> Result<(), StoreError> {

@@ -35,7 +35,8 @@ impl FetchSummary {
         }
     }
 
-    /// Like `fail`, but keeps the reason out of the status because it may quote the advisory.
+    /// Records an advisory that the hub refused. The reason stays out of the status because it may quote the
+    /// advisory.
     pub(super) fn refuse(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
         if self.note(&format!("{url}: the hub does not accept it")) {

@@ -1,6 +1,7 @@
 //! Another provider: its metadata, its keys, and verified downloads.
 
 use std::collections::HashMap;
+use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
@@ -55,23 +56,30 @@ pub(super) struct RemoteProvider<'a> {
 }
 
 impl<'a> RemoteProvider<'a> {
+    /// Downloads the provider's metadata and OpenPGP keys. Fails without a usable key, unless `allow_unsigned` is
+    /// set.
     pub(super) async fn open(config: &'a SourceConfig) -> Result<Self> {
+        // A URL without a path names a server, which keeps its metadata at the well-known location.
         let is_server = config.url.path() == "/";
         let url = resolve(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
-        let authorization = config.key_file.as_ref().map(|path| {
-            let unusable = |cause: &dyn std::fmt::Display| Invalid(format!("cannot use `{}`: {cause}", path.display()));
-            let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
-            let mut value = HeaderValue::from_str(text.trim()).map_err(|error| unusable(&error))?;
-            value.set_sensitive(true);
-            Ok::<_, FetchError>(value)
-        });
-        let authorization = authorization.transpose()?;
-        let servers = Mutex::default();
-        let misses = Mutex::default();
-        let mut source =
-            Self { config, authorization, servers, misses, certificates: Vec::new(), url, distributions: Vec::new() };
+        let authorization = match &config.key_file {
+            Some(path) => Some(read_authorization(path)?),
+            None => None,
+        };
+
+        let mut source = Self {
+            config,
+            authorization,
+            servers: Mutex::default(),
+            misses: Mutex::default(),
+            certificates: Vec::new(),
+            url,
+            distributions: Vec::new(),
+        };
         let metadata: ProviderMetadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
         source.distributions = metadata.distributions;
+
+        // One usable key is enough. If there is none, the last error explains why.
         let mut cause = "its metadata lists none".to_owned();
         for key in metadata.public_openpgp_keys.iter().take(KEYS_MAX) {
             match source.certificates_of(key).await {
@@ -83,6 +91,7 @@ impl<'a> RemoteProvider<'a> {
                 }
             }
         }
+
         if source.certificates.is_empty() && !config.allow_unsigned {
             return Err(Invalid(format!("the provider has no usable OpenPGP key: {cause}")));
         }
@@ -93,11 +102,13 @@ impl<'a> RemoteProvider<'a> {
         let url = resolve(&self.url, &key.url)?;
         let file = self.get(&url, METADATA_BYTES_MAX).await?;
         let mut certificates = Certificate::read_all(&file).map_err(|error| Invalid(format!("{url}: {error}")))?;
+
         let pinned = &self.config.fingerprints;
         certificates.retain(|certificate| {
             let is_named = |text: &String| text.replace(' ', "").eq_ignore_ascii_case(&certificate.fingerprint);
             key.fingerprint.iter().all(is_named) && (pinned.is_empty() || pinned.iter().any(is_named))
         });
+
         if certificates.is_empty() {
             return Err(Invalid(format!("the key at {url} is not the one that the metadata or `fingerprints` names")));
         }
@@ -106,20 +117,22 @@ impl<'a> RemoteProvider<'a> {
 
     pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
         let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
-        let missing = |what: &str| match self.config.allow_unsigned {
+        let check_may_lack = |what: &str| match self.config.allow_unsigned {
             true => Ok(()),
             false => Err(Invalid(format!("it has no {what}; set `allow_unsigned = true` to accept such advisories"))),
         };
+
         match self.first_of(&file.hashes).await? {
             Some(checksum) => check_hash(&document, &checksum)?,
-            None => missing("hash")?,
+            None => check_may_lack("hash")?,
         }
+
         match self.first_of(std::slice::from_ref(&file.signature)).await? {
             Some(signature) => {
                 openpgp::verify(&document, &signature, &self.certificates, now)
                     .map_err(|error| Invalid(error.to_string()))?;
             }
-            None => missing("signature")?,
+            None => check_may_lack("signature")?,
         }
         Ok(document)
     }
@@ -143,33 +156,41 @@ impl<'a> RemoteProvider<'a> {
 
     /// Downloads a file, following redirects. The API key and client certificate are sent only to the configured server.
     pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>> {
-        let home = self.url.origin();
+        let configured_origin = self.url.origin();
         let mut target = url.clone();
         let mut is_from_home = false;
         for _ in 0..=REDIRECTS_MAX {
             if target.scheme() != "https" {
                 return Err(Invalid(format!("{url} leads to an address without HTTPS")));
             }
+
+            // Do not wait for yet another timeout of a third-party server.
             let misses = self.misses.lock().get(&target.origin()).copied().unwrap_or_default();
-            if misses >= MISSES_MAX && target.origin() != home {
+            if misses >= MISSES_MAX && target.origin() != configured_origin {
                 return Err(Invalid(format!("{} does not answer", target.origin().ascii_serialization())));
             }
+
             let server = self.server(target.origin(), is_from_home)?;
             let path = target.path().trim_start_matches('/');
             let mut request = server.request_with_query(Method::GET, path, target.query());
-            if let Some(key) = self.authorization.as_ref().filter(|_| target.origin() == home) {
+            if target.origin() == configured_origin
+                && let Some(key) = &self.authorization
+            {
                 request = request.header(AUTHORIZATION, key);
             }
+
             let response = server.send_allowing_redirect(request, bytes_max).await;
             let is_unanswered = matches!(response, Err(OutboundError::Connection(_) | OutboundError::Timeout));
             self.misses.lock().insert(target.origin(), if is_unanswered { misses + 1 } else { 0 });
+
             let response = response?;
             match (response.status.as_u16(), response.redirect()) {
                 (200, _) => return Ok(response.body),
                 (_, Some(location)) if !location.is_empty() => {
                     let next = resolve(&target, location)?;
                     // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
-                    is_from_home = target.origin() == home || (is_from_home && next.origin() == target.origin());
+                    is_from_home =
+                        target.origin() == configured_origin || (is_from_home && next.origin() == target.origin());
                     target = next;
                 }
                 (status, _) => {
@@ -178,6 +199,7 @@ impl<'a> RemoteProvider<'a> {
                 }
             }
         }
+
         Err(Invalid(format!("{url} redirects more than {REDIRECTS_MAX} times")))
     }
 
@@ -191,6 +213,7 @@ impl<'a> RemoteProvider<'a> {
         if servers.len() >= SERVERS_MAX {
             return Err(Invalid(format!("the provider refers to more than {SERVERS_MAX} servers")));
         }
+
         let configured = self.config.egress();
         let egress = if origin == self.url.origin() {
             configured
@@ -199,9 +222,19 @@ impl<'a> RemoteProvider<'a> {
         } else {
             EgressSettings { proxy: configured.proxy, ..EgressSettings::default() }
         };
+
         let server = OutboundClient::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry((origin, is_from_home)).or_insert(server).clone())
     }
+}
+
+/// Reads the value of the `Authorization` header from a file.
+fn read_authorization(path: &Path) -> Result<HeaderValue> {
+    let unusable = |cause: &dyn std::fmt::Display| Invalid(format!("cannot use `{}`: {cause}", path.display()));
+    let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
+    let mut value = HeaderValue::from_str(text.trim()).map_err(|error| unusable(&error))?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 /// A checksum file starts with the hash, whose length identifies the algorithm.

@@ -61,6 +61,7 @@ pub(super) fn packets(bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, PgpError> {
     let mut fields = PacketReader(bytes);
     let mut packets = Vec::new();
     while let Ok(header) = fields.byte() {
+        // The two top bits tell the current header format (3) from the legacy one (2).
         packets.push(match (header >> 6, header & 3) {
             (3, _) => (header & 0x3f, fields.body()?),
             (2, size @ ..3) => (header >> 2 & 0xf, fields.counted(1 << size)?),

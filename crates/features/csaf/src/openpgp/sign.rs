@@ -51,14 +51,18 @@ impl SigningKey {
         packet::armor("SIGNATURE", &self.signature(BINARY_DOCUMENT, document, time.max(self.created), &[]))
     }
 
-    fn signature(&self, kind: u8, data: &[u8], time: u32, more: &[u8]) -> Vec<u8> {
+    fn signature(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
         let fingerprint = packet::fingerprint(&self.public);
         let subpackets =
-            [&[5, CREATED][..], &time.to_be_bytes(), &[22, ISSUER_FINGERPRINT, 4], &fingerprint, more].concat();
+            [&[5, CREATED][..], &time.to_be_bytes(), &[22, ISSUER_FINGERPRINT, 4], &fingerprint, extra_subpackets]
+                .concat();
         let hashed = [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat();
+
         let hash = digest(&SHA512, &packet::message(data, &hashed));
         let signature = self.pair.sign(hash.as_ref());
         let (r, s) = signature.as_ref().split_at(32);
+
+        // The issuer's key ID is the last eight bytes of the fingerprint.
         let unhashed = [&[0, 10, 9, ISSUER][..], fingerprint.split_at(12).1].concat();
         let body = [&hashed[..], &unhashed, hash.as_ref().split_at(2).0, &packet::integer(r), &packet::integer(s)];
         packet::packet(SIGNATURE, &body.concat())

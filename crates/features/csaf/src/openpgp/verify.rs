@@ -1,5 +1,7 @@
 //! Reads other providers' keys, and verifies their detached signatures.
 
+use std::borrow::Cow;
+
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
@@ -14,9 +16,31 @@ const DOCUMENT_SIGNATURES_MAX: usize = 4;
 /// Maximum keys tried per certificate, newest first. Each attempt hashes the document.
 const SIGNING_KEYS_MAX: usize = 16;
 
+// Hash algorithms.
 const SHA_1: u8 = 2;
+const SHA_256: u8 = 8;
+const SHA_384: u8 = 9;
+const SHA_512: u8 = 10;
+
+// Public-key algorithms.
+const RSA: u8 = 1;
+const RSA_SIGN_ONLY: u8 = 3;
+const ECDSA: u8 = 19;
+
+// Signature types.
+const BINARY_DOCUMENT: u8 = 0x00;
+const TEXT_DOCUMENT: u8 = 0x01;
+const GENERIC_CERTIFICATION: u8 = 0x10;
+const POSITIVE_CERTIFICATION: u8 = 0x13;
+const SUBKEY_BINDING: u8 = 0x18;
+const DIRECT_KEY: u8 = 0x1f;
+const KEY_REVOCATION: u8 = 0x20;
+const SUBKEY_REVOCATION: u8 = 0x28;
+
+// Signature subpackets.
 const SIGNATURE_LIFETIME: u8 = 3;
 const KEY_LIFETIME: u8 = 9;
+
 const P256_OID: &[u8] = b"\x2a\x86\x48\xce\x3d\x03\x01\x07";
 const P384_OID: &[u8] = b"\x2b\x81\x04\x00\x22";
 
@@ -55,10 +79,12 @@ impl Certificate {
         packets.chunk_by(|_, (kind, _)| *kind != PUBLIC_KEY).map(Self::read).collect()
     }
 
+    /// Reads one certificate: a primary key, followed by its user IDs and subkeys, each with its signatures.
     fn read(packets: &[(u8, &[u8])]) -> Result<Self, PgpError> {
         let Some((&(PUBLIC_KEY, body), rest)) = packets.split_first() else { return Err(Malformed) };
         let mut primary = ComponentKey { body, binding: None, is_revoked: false };
         let mut subkeys = Vec::new();
+
         // The user ID or subkey that the following signatures bind to the primary key.
         let mut subject = Vec::new();
         for &(kind, packet) in rest {
@@ -70,29 +96,43 @@ impl Certificate {
                 }
                 SIGNATURE => {
                     let Ok(signature) = Signature::read(packet) else { continue };
-                    let (component, subject) = match (signature.kind, subkeys.last_mut()) {
-                        (0x1f | 0x20, _) => (&mut primary, &[][..]),
-                        (0x10..=0x13, _) => (&mut primary, subject.as_slice()),
-                        (0x18 | 0x28, Some(subkey)) => (subkey, subject.as_slice()),
+                    let (component, signed_subject) = match (signature.kind, subkeys.last_mut()) {
+                        (DIRECT_KEY | KEY_REVOCATION, _) => (&mut primary, &[][..]),
+                        (GENERIC_CERTIFICATION..=POSITIVE_CERTIFICATION, _) => (&mut primary, subject.as_slice()),
+                        (SUBKEY_BINDING | SUBKEY_REVOCATION, Some(subkey)) => (subkey, subject.as_slice()),
                         _ => continue,
                     };
-                    if signature.check(body, &[&packet::hashed_key(body), subject].concat()).is_ok() {
+
+                    // Anybody can append signatures to a certificate, so only those of the primary key count.
+                    let signed_data = [&packet::hashed_key(body), signed_subject].concat();
+                    if signature.check(body, &signed_data).is_ok() {
                         component.note(signature);
                     }
                 }
                 _ => {}
             }
         }
-        let end = primary.end().unwrap_or(0);
-        let usable = |key: &ComponentKey<'_>| Some((key.body.to_vec(), key.end().filter(|_| key.may_sign())?.min(end)));
-        let signing = subkeys.iter().rev().chain([&primary]).filter_map(usable).take(SIGNING_KEYS_MAX).collect();
-        Ok(Self { fingerprint: packet::fingerprint_text(body), signing })
+
+        Ok(Self { fingerprint: packet::fingerprint_text(body), signing: select_signing_keys(&primary, &subkeys) })
     }
+}
+
+/// Returns the body and expiry of the keys that may sign, newest first. No subkey outlives the primary key.
+fn select_signing_keys(primary: &ComponentKey<'_>, subkeys: &[ComponentKey<'_>]) -> Vec<(Vec<u8>, usize)> {
+    let primary_expiry = primary.end().unwrap_or(0);
+    subkeys
+        .iter()
+        .rev()
+        .chain([primary])
+        .filter(|key| key.may_sign())
+        .filter_map(|key| Some((key.body.to_vec(), key.end()?.min(primary_expiry))))
+        .take(SIGNING_KEYS_MAX)
+        .collect()
 }
 
 impl<'a> ComponentKey<'a> {
     fn note(&mut self, signature: Signature<'a>) {
-        if matches!(signature.kind, 0x20 | 0x28) {
+        if matches!(signature.kind, KEY_REVOCATION | SUBKEY_REVOCATION) {
             self.is_revoked = true;
         } else if self.binding.as_ref().is_none_or(|known| known.number(CREATED) <= signature.number(CREATED)) {
             self.binding = Some(signature);
@@ -101,7 +141,11 @@ impl<'a> ComponentKey<'a> {
 
     /// The key's expiry time; `None` if it is revoked or has no binding signature.
     fn end(&self) -> Option<usize> {
-        let binding = self.binding.as_ref().filter(|_| !self.is_revoked)?;
+        if self.is_revoked {
+            return None;
+        }
+
+        let binding = self.binding.as_ref()?;
         let created = PacketReader(self.body.get(1..)?).number(4).ok()?;
         Some(end_of(created, binding.number(KEY_LIFETIME)))
     }
@@ -120,6 +164,7 @@ impl<'a> Signature<'a> {
     fn read(body: &'a [u8]) -> Result<Self, PgpError> {
         let mut fields = PacketReader(body);
         let &[4, kind, _, hash] = fields.take(4)? else { return Err(Unsupported) };
+
         let mut area = PacketReader(fields.counted(2)?);
         let mut subpackets = Vec::new();
         let hashed = body.split_at(body.len() - fields.0.len()).0;
@@ -127,6 +172,7 @@ impl<'a> Signature<'a> {
             let (kind, content) = area.body()?.split_first().ok_or(Malformed)?;
             subpackets.push((kind & 0x7f, content));
         }
+
         // Skip the unhashed subpackets and the hash prefix, which are not authenticated.
         fields.counted(2)?;
         fields.take(2)?;
@@ -144,47 +190,68 @@ impl<'a> Signature<'a> {
     /// Verifies the signature over `data`. `key` is the body of a key packet.
     fn check(&self, key: &[u8], data: &[u8]) -> Result<(), PgpError> {
         let mut key = PacketReader(key);
-        let mut values = PacketReader(self.values);
+        // Version, four bytes of creation time, algorithm.
         let &[4, _, _, _, _, algorithm] = key.take(6)? else { return Err(Unsupported) };
+
         let message = packet::message(data, self.hashed);
-        let verified = if matches!(algorithm, 1 | 3) {
-            let parameters = match self.hash {
-                SHA_1 => &signature::RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY,
-                8 => &signature::RSA_PKCS1_2048_8192_SHA256,
-                9 => &signature::RSA_PKCS1_2048_8192_SHA384,
-                10 => &signature::RSA_PKCS1_2048_8192_SHA512,
-                _ => return Err(Unsupported),
-            };
-            let n = key.integer()?;
-            let e = key.integer()?;
-            RsaPublicKeyComponents { n, e }.verify(parameters, &message, &padded(values.integer()?, n.len())?)
-        } else {
-            let curve = key.counted(1).map_err(|_| Unsupported)?;
-            let point = key.integer().map_err(|_| Unsupported)?;
-            let mut pair = |bytes| {
-                Ok::<_, PgpError>([padded(values.integer()?, bytes)?, padded(values.integer()?, bytes)?].concat())
-            };
-            match (algorithm, curve, self.hash) {
-                (EDDSA, ED25519_OID, 8..=10) => {
-                    let algorithm = match self.hash {
-                        8 => &SHA256,
-                        9 => &SHA384,
-                        _ => &SHA512,
-                    };
-                    let hash = digest(algorithm, &message);
-                    UnparsedPublicKey::new(&signature::ED25519, point.get(1..).ok_or(Malformed)?)
-                        .verify(hash.as_ref(), &pair(32)?)
-                }
-                (19, P256_OID, 8) => {
-                    UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point).verify(&message, &pair(32)?)
-                }
-                (19, P384_OID, 9) => {
-                    UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point).verify(&message, &pair(48)?)
-                }
-                _ => return Err(Unsupported),
-            }
+        match algorithm {
+            RSA | RSA_SIGN_ONLY => self.verify_rsa(key, &message),
+            _ => self.verify_elliptic_curve(algorithm, key, &message),
+        }
+    }
+
+    /// Verifies an RSA signature. `key` is positioned at the modulus.
+    fn verify_rsa(&self, mut key: PacketReader<'_>, message: &[u8]) -> Result<(), PgpError> {
+        let parameters = match self.hash {
+            SHA_1 => &signature::RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY,
+            SHA_256 => &signature::RSA_PKCS1_2048_8192_SHA256,
+            SHA_384 => &signature::RSA_PKCS1_2048_8192_SHA384,
+            SHA_512 => &signature::RSA_PKCS1_2048_8192_SHA512,
+            _ => return Err(Unsupported),
         };
-        verified.map_err(|_| Mismatch)
+
+        let n = key.integer()?;
+        let e = key.integer()?;
+        let value = padded(PacketReader(self.values).integer()?, n.len())?;
+        RsaPublicKeyComponents { n, e }.verify(parameters, message, &value).map_err(|_| Mismatch)
+    }
+
+    /// Verifies an Ed25519 or ECDSA signature. `key` is positioned at the curve's OID.
+    fn verify_elliptic_curve(&self, algorithm: u8, mut key: PacketReader<'_>, message: &[u8]) -> Result<(), PgpError> {
+        let curve = key.counted(1).map_err(|_| Unsupported)?;
+        let point = key.integer().map_err(|_| Unsupported)?;
+
+        let result = match (algorithm, curve, self.hash) {
+            (EDDSA, ED25519_OID, SHA_256 | SHA_384 | SHA_512) => {
+                // In OpenPGP, EdDSA signs the hash of the message, and the key has a prefix byte.
+                let hash = match self.hash {
+                    SHA_256 => digest(&SHA256, message),
+                    SHA_384 => digest(&SHA384, message),
+                    _ => digest(&SHA512, message),
+                };
+                let public_key = UnparsedPublicKey::new(&signature::ED25519, point.get(1..).ok_or(Malformed)?);
+                public_key.verify(hash.as_ref(), &self.to_fixed_width(32)?)
+            }
+            (ECDSA, P256_OID, SHA_256) => {
+                let public_key = UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point);
+                public_key.verify(message, &self.to_fixed_width(32)?)
+            }
+            (ECDSA, P384_OID, SHA_384) => {
+                let public_key = UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point);
+                public_key.verify(message, &self.to_fixed_width(48)?)
+            }
+            _ => return Err(Unsupported),
+        };
+
+        result.map_err(|_| Mismatch)
+    }
+
+    /// Concatenates the signature's two integers, each padded to `width` bytes.
+    fn to_fixed_width(&self, width: usize) -> Result<Vec<u8>, PgpError> {
+        let mut values = PacketReader(self.values);
+        let r = padded(values.integer()?, width)?;
+        let s = padded(values.integer()?, width)?;
+        Ok([r, s].concat())
     }
 }
 
@@ -195,28 +262,40 @@ fn padded(integer: &[u8], length: usize) -> Result<Vec<u8>, PgpError> {
 /// Checks that a detached signature was made over a document by one of the certificates, before that key expired.
 pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate], now: u64) -> Result<(), PgpError> {
     let bytes = packet::dearmor(file)?;
+    let all_packets = packet::packets(&bytes)?;
+    let signature_packets = all_packets.iter().filter(|(kind, _)| *kind == SIGNATURE);
+
     let mut error = Mismatch;
-    for (_, body) in
-        packet::packets(&bytes)?.iter().filter(|(kind, _)| *kind == SIGNATURE).take(DOCUMENT_SIGNATURES_MAX)
-    {
+    for (_, body) in signature_packets.take(DOCUMENT_SIGNATURES_MAX) {
         let signature = Signature::read(body)?;
         let created = signature.number(CREATED).ok_or(Malformed)?;
-        let canonical = match signature.kind {
-            // SHA-1 is accepted only in self-signatures of old keys, where the owner alone chooses the signed text.
-            _ if signature.hash == SHA_1 => return Err(Unsupported),
-            _ if end_of(created, signature.number(SIGNATURE_LIFETIME)) as u64 <= now => continue,
-            0 => None,
-            1 => Some(with_crlf(document)),
+
+        // SHA-1 is accepted only in self-signatures of old keys, where the owner alone chooses the signed text.
+        if signature.hash == SHA_1 {
+            return Err(Unsupported);
+        }
+        let is_expired = end_of(created, signature.number(SIGNATURE_LIFETIME)) as u64 <= now;
+        if is_expired {
+            continue;
+        }
+
+        let signed_data = match signature.kind {
+            BINARY_DOCUMENT => Cow::Borrowed(document),
+            TEXT_DOCUMENT => Cow::Owned(with_crlf(document)),
             _ => continue,
         };
-        for (key, _) in certificates.iter().flat_map(|it| &it.signing).filter(|(_, end)| created < *end) {
-            match signature.check(key, canonical.as_deref().unwrap_or(document)) {
+
+        // Try each key that was valid at the time of signing. One match is enough.
+        let keys = certificates.iter().flat_map(|certificate| &certificate.signing);
+        for (key, _) in keys.filter(|(_, expiry)| created < *expiry) {
+            match signature.check(key, &signed_data) {
                 Ok(()) => return Ok(()),
                 Err(Unsupported) => error = Unsupported,
                 Err(_) => {}
             }
         }
     }
+
     Err(error)
 }
 

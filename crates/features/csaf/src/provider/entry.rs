@@ -101,7 +101,7 @@ impl AdvisoryCatalogue<'_> {
 
     /// The document of an entry; `None` if it has since been removed.
     pub(super) fn document(&self, entry: &AdvisoryEntry) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.reader.open(&entry.handle)?.and_then(|shown| CsafFormat.rebuild(shown.view()).ok()))
+        Ok(self.reader.open(&entry.handle)?.and_then(|view| CsafFormat.rebuild(view.view()).ok()))
     }
 
     /// All advisories whose ID maps to this file name. May include false positives.
@@ -120,6 +120,7 @@ impl AdvisoryCatalogue<'_> {
     ) -> Result<Vec<AdvisoryEntry>, StoreError> {
         let mut handles = handles.collect::<Result<Vec<_>, _>>()?;
         handles.sort_by_key(|handle| (handle.origin != self.hub, handle.object.uuid));
+
         let mut entries = Vec::new();
         let mut taken = HashSet::new();
         for handle in handles {
@@ -133,26 +134,27 @@ impl AdvisoryCatalogue<'_> {
     }
 
     fn signed(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
-        let signed = self.reader.derive(handle, |shown| self.sign(&shown))?;
+        let signed = self.reader.derive(handle, |view| self.sign(&view))?;
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }
 
     /// Hashes and signs the visible part of an advisory. Returns `None` if that part is not valid CSAF.
-    fn sign(&self, shown: &AuthorisedView) -> Option<SignedAdvisory> {
-        let document = CsafFormat.rebuild(shown.view()).ok()?;
+    fn sign(&self, authorised: &AuthorisedView) -> Option<SignedAdvisory> {
+        let document = CsafFormat.rebuild(authorised.view()).ok()?;
         let parsed = json::parse(&document).ok()?;
         let advisory = Advisory::read(&parsed).ok()?;
         if let Some(violation) = validate(&parsed).first() {
-            let object = shown.handle().object.uuid.hyphenated();
+            let object = authorised.handle().object.uuid.hyphenated();
             tracing::warn!(object, test = violation.test, "not serving an invalid advisory");
             return None;
         }
+
         Some(SignedAdvisory {
             advisory,
-            tlp: shown.view().units().markings().map(|marking| marking.tlp).max()?,
+            tlp: authorised.view().units().markings().map(|marking| marking.tlp).max()?,
             sha256: HEXLOWER.encode(digest(&SHA256, &document).as_ref()),
             sha512: HEXLOWER.encode(digest(&SHA512, &document).as_ref()),
-            signature: self.key.sign(&document, backdated(shown.handle().stored.0)),
+            signature: self.key.sign(&document, backdated(authorised.handle().stored.0)),
         })
     }
 }

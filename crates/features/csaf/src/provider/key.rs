@@ -26,8 +26,11 @@ impl CsafProvider {
         if let Some(key) = &*cached {
             return Ok(key.clone());
         }
-        let stored = self.secrets.get(ROW)?.map(Zeroizing::new);
-        let row = stored.map_or_else(|| self.generate_key(), Ok)?;
+
+        let row = match self.secrets.get(ROW)? {
+            Some(stored) => Zeroizing::new(stored),
+            None => self.generate_key()?,
+        };
         let key = row.split_first_chunk().and_then(|(created, seed)| {
             SigningKey::from_seed(seed.try_into().ok()?, u32::from_be_bytes(*created)).ok()
         });

@@ -25,10 +25,18 @@ impl CsafProvider {
     /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
     pub(super) fn metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
         let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
-        let feed = |(name, tlp, label): &(&str, Tlp, &str)| json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": format!("{base}/{name}/{}", feed_name(name)) });
-        let mut distributions =
-            vec![json!({ "rolie": { "feeds": directories.clone().map(feed).collect::<Vec<_>>() } })];
-        distributions.extend(directories.map(|(name, ..)| json!({ "directory_url": format!("{base}/{name}/") })));
+
+        // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
+        let mut feeds = Vec::new();
+        for (name, tlp, label) in directories.clone() {
+            let url = format!("{base}/{name}/{}", feed_name(name));
+            feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
+        }
+        let mut distributions = vec![json!({ "rolie": { "feeds": feeds } })];
+        for (name, ..) in directories {
+            distributions.push(json!({ "directory_url": format!("{base}/{name}/") }));
+        }
+
         json!({
             "canonical_url": format!("{base}/{METADATA}"),
             "distributions": distributions,
@@ -55,28 +63,31 @@ impl CsafProvider {
 
 /// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.
 pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[AdvisoryEntry]) -> Value {
-    let entry = |entry: &AdvisoryEntry| {
-        let advisory = &entry.signed.advisory;
-        let url = format!("{base}/{}/{}", entry.directory()?, entry.path);
-        let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
-        Some(json!({
-            "id": advisory.id,
-            "title": advisory.title,
-            "link": links.map(|(rel, suffix)| json!({ "rel": rel, "href": format!("{url}{suffix}") })),
-            "published": advisory.published.to_string(),
-            "updated": advisory.updated.to_string(),
-            "content": { "type": "application/json", "src": url },
-            "format": { "schema": advisory.standard.schema_url(), "version": advisory.standard.number() },
-        }))
-    };
     json!({ "feed": {
         "id": path.rsplit('/').next().map(|name| name.trim_end_matches(".json")),
         "title": title,
         "link": [{ "rel": "self", "href": format!("{base}/{path}") }],
         "category": [{ "scheme": "urn:ietf:params:rolie:category:information-type", "term": "csaf" }],
         "updated": entries.first().map(|entry| entry.signed.advisory.updated).unwrap_or_default().to_string(),
-        "entry": entries.iter().filter_map(entry).collect::<Vec<_>>(),
+        "entry": entries.iter().filter_map(|entry| build_feed_entry(base, entry)).collect::<Vec<_>>(),
     }})
+}
+
+/// Returns `None` if no directory serves the advisory's TLP.
+fn build_feed_entry(base: &str, entry: &AdvisoryEntry) -> Option<Value> {
+    let advisory = &entry.signed.advisory;
+    let url = format!("{base}/{}/{}", entry.directory()?, entry.path);
+    let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
+
+    Some(json!({
+        "id": advisory.id,
+        "title": advisory.title,
+        "link": links.map(|(rel, suffix)| json!({ "rel": rel, "href": format!("{url}{suffix}") })),
+        "published": advisory.published.to_string(),
+        "updated": advisory.updated.to_string(),
+        "content": { "type": "application/json", "src": url },
+        "format": { "schema": advisory.standard.schema_url(), "version": advisory.standard.number() },
+    }))
 }
 
 pub(super) fn index(entries: &[AdvisoryEntry]) -> String {

@@ -24,7 +24,7 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::entry::{AdvisoryCatalogue, DIRECTORIES};
+use super::entry::{AdvisoryCatalogue, AdvisoryEntry, DIRECTORIES};
 use super::{CsafProvider, listings};
 
 const PROTECTED: &str = "/csaf";
@@ -82,6 +82,7 @@ async fn search(
     if cve.as_ref().is_some_and(|cve| CveId::read(cve.trim()).is_none()) {
         return Err(HttpError::bad_request("Invalid `cve`: expected an ID such as CVE-2026-12345."));
     }
+
     let terms: Vec<_> =
         [cve, product].iter().flatten().map(|text| vec![SearchTerm::Value(SearchValue::read(text))]).collect();
     let response = read(provider, Some(caller), move |_, catalogue| {
@@ -148,7 +149,7 @@ async fn public_security_txt(provider: ProviderState, origin: LinkOrigin) -> Str
 async fn serve(State(provider): ProviderState, caller: Option<Caller>, base: String, path: String) -> ProviderResult {
     let started = Instant::now();
     let response = read(provider, caller, move |provider, catalogue| {
-        let file = file(provider, catalogue, &base, &path)?;
+        let file = render_file(provider, catalogue, &base, &path)?;
         file.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, "The CSAF provider has no such file."))
     });
     let response = response.await;
@@ -170,6 +171,7 @@ async fn read(
         let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
         work(&provider, &AdvisoryCatalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
     };
+
     let mut response =
         read_as(&access, caller, OutputTarget::machine(ExportSurface::Csaf, CarriedMarkings::Exercise), work).await?;
     // Proxies must not keep serving a withdrawn advisory.
@@ -177,45 +179,78 @@ async fn read(
     Ok(response)
 }
 
-fn file(
+/// Generates the file at `path`. Returns `None` if there is no such file for this reader.
+fn render_file(
     provider: &CsafProvider,
     catalogue: &AdvisoryCatalogue<'_>,
     base: &str,
     path: &str,
 ) -> Result<Option<Response>, HttpError> {
-    let typed = |media_type: &'static str, body: Vec<u8>| ([(header::CONTENT_TYPE, media_type)], body).into_response();
-    let Some((directory, inside)) = path.split_once('/') else {
-        return Ok(match path {
-            listings::METADATA => {
-                Some(Json(provider.metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
-            }
-            listings::KEY => {
-                let certificate = catalogue.key.certificate(&format!("CSAF provider {}", provider.domain()));
-                Some(typed("application/pgp-keys", certificate.into()))
-            }
-            _ => None,
-        });
+    let Some((directory, file)) = path.split_once('/') else {
+        return Ok(render_root_file(provider, catalogue, base, path));
     };
-    let known = DIRECTORIES.iter().find(|(name, tlp, _)| *name == directory && *tlp <= catalogue.ceiling);
-    let Some((_, tlp, _)) = known else { return Ok(None) };
-    let entries = || catalogue.all().map(|all| all.into_iter().filter(|it| it.signed.tlp == *tlp).collect::<Vec<_>>());
-    Ok(match inside {
-        "index.txt" => Some(listings::index(&entries()?).into_response()),
-        "changes.csv" => Some(typed("text/csv", listings::changes(&entries()?).into())),
-        _ if inside == listings::feed_name(directory) => {
-            Some(Json(listings::feed(base, path, &format!("{tlp} advisories"), &entries()?)).into_response())
+
+    // A directory above the reader's TLP ceiling looks like one that does not exist.
+    let visible = DIRECTORIES.iter().find(|(name, tlp, _)| *name == directory && *tlp <= catalogue.ceiling);
+    let Some(&(_, tlp, _)) = visible else { return Ok(None) };
+
+    let response = if file == "index.txt" {
+        let entries = list_directory(catalogue, tlp)?;
+        listings::index(&entries).into_response()
+    } else if file == "changes.csv" {
+        let entries = list_directory(catalogue, tlp)?;
+        build_response("text/csv", listings::changes(&entries).into())
+    } else if file == listings::feed_name(directory) {
+        let entries = list_directory(catalogue, tlp)?;
+        Json(listings::feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
+    } else {
+        return render_advisory_file(catalogue, directory, file);
+    };
+    Ok(Some(response))
+}
+
+/// Generates the provider's metadata or its public key.
+fn render_root_file(
+    provider: &CsafProvider,
+    catalogue: &AdvisoryCatalogue<'_>,
+    base: &str,
+    path: &str,
+) -> Option<Response> {
+    match path {
+        listings::METADATA => {
+            Some(Json(provider.metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
         }
-        _ => {
-            let (advisory, suffix) = inside.split_at(inside.rfind(".json").map_or(0, |at| at + ".json".len()));
-            let Some(entry) = catalogue.find(directory, advisory)? else { return Ok(None) };
-            let checksum = |hash: &str| format!("{hash}  {}\n", advisory.rsplit('/').next().unwrap_or_default());
-            match suffix {
-                "" => catalogue.document(&entry)?.map(|document| typed("application/json", document)),
-                ".sha256" => Some(checksum(&entry.signed.sha256).into_response()),
-                ".sha512" => Some(checksum(&entry.signed.sha512).into_response()),
-                ".asc" => Some(typed("application/pgp-signature", entry.signed.signature.clone().into())),
-                _ => None,
-            }
+        listings::KEY => {
+            let certificate = catalogue.key.certificate(&format!("CSAF provider {}", provider.domain()));
+            Some(build_response("application/pgp-keys", certificate.into()))
         }
+        _ => None,
+    }
+}
+
+/// Generates an advisory, or its hash or signature, depending on what follows `.json` in `file`.
+fn render_advisory_file(
+    catalogue: &AdvisoryCatalogue<'_>,
+    directory: &str,
+    file: &str,
+) -> Result<Option<Response>, HttpError> {
+    let (advisory, suffix) = file.split_at(file.rfind(".json").map_or(0, |at| at + ".json".len()));
+    let Some(entry) = catalogue.find(directory, advisory)? else { return Ok(None) };
+
+    let checksum = |hash: &str| format!("{hash}  {}\n", advisory.rsplit('/').next().unwrap_or_default());
+    Ok(match suffix {
+        "" => catalogue.document(&entry)?.map(|document| build_response("application/json", document)),
+        ".sha256" => Some(checksum(&entry.signed.sha256).into_response()),
+        ".sha512" => Some(checksum(&entry.signed.sha512).into_response()),
+        ".asc" => Some(build_response("application/pgp-signature", entry.signed.signature.clone().into())),
+        _ => None,
     })
+}
+
+fn list_directory(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Result<Vec<AdvisoryEntry>, HttpError> {
+    Ok(catalogue.all()?.into_iter().filter(|entry| entry.signed.tlp == tlp).collect())
+}
+
+fn build_response(media_type: &'static str, body: Vec<u8>) -> Response {
+    ([(header::CONTENT_TYPE, media_type)], body).into_response()
 }
