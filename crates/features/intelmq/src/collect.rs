@@ -1,5 +1,6 @@
 //! `GET /intelmq/events`.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 
 use axum::Extension;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use utoipa::IntoParams;
 
 use crate::consumers::{Consumer, ConsumerProgress};
-use crate::page::{EventStreamPosition, IntelMqPage, IntelMqPager, OUTPUT};
+use crate::page::{DeferredIndicator, EventStreamPosition, IntelMqPage, IntelMqPager, OUTPUT};
 
 const LIMIT_DEFAULT: usize = 10_000;
 const LIMIT_MAX: usize = 100_000;
@@ -67,16 +68,21 @@ pub(crate) async fn get(
     options: Result<Query<CollectEventsParams>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let consumer =
-        options.consumer.as_deref().map(|name| Consumer::new(&context.storage, caller.id, name)).transpose()?;
+    let consumer = match &options.consumer {
+        Some(name) => Some(Consumer::new(&context.storage, caller.id, name)?),
+        None => None,
+    };
+
+    // The time is padded, so that it does not reveal how much policy has hidden.
     let started = Instant::now();
     let access = context.access.clone();
     let read = move |reader: &Reader<'_>| {
         let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
-        Ok((page, consumer.zip(Some(progress))))
+        Ok((page, progress, consumer))
     };
-    let (page, consumer) = read_as(&access, caller, OUTPUT, read).await?;
+    let (page, progress, consumer) = read_as(&access, caller, OUTPUT, read).await?;
     pad_search(started).await;
+
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),
         ("cache-control", "no-store".to_owned()),
@@ -84,14 +90,15 @@ pub(crate) async fn get(
         ("x-more", page.more.to_string()),
         ("x-skipped-elements-count", page.skipped.to_string()),
     ];
-    Ok(match consumer {
-        Some(consumer) => {
-            (headers, Extension(StreamingBodyMarker), advancing(page.text.into(), consumer)).into_response()
-        }
-        None => (headers, page.text).into_response(),
-    })
+    let Some(consumer) = consumer else {
+        return Ok((headers, page.text).into_response());
+    };
+
+    let body = advancing(page.text.into(), consumer, progress);
+    Ok((headers, Extension(StreamingBodyMarker), body).into_response())
 }
 
+/// Reads the next page of events, and returns it with the progress to save once it has been sent.
 fn read_page(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -105,53 +112,123 @@ fn read_page(
     if options.overlap && consumer.is_none() {
         return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
     }
-    let span = options.last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?;
-    let now = context.hub.now().0;
-    let since = span.map_or(0, |span| now.saturating_sub(span));
-    let min_score =
-        options.min_score.as_deref().map(detection::min_score).transpose().map_err(HttpError::bad_request)?;
-    let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_min_score(min_score.unwrap_or(0));
-    let pager = IntelMqPager { context, reader, detector, since, now };
-    let page_at =
-        |cursor: &str, limit| cursor.parse::<EventStreamPosition>().map_or(Ok(None), |at| pager.page(&at, limit));
-    let stored = consumer.map(Consumer::progress).transpose()?.flatten();
-    let deferred = stored.as_ref().map(|stored| stored.deferred.1.clone()).unwrap_or_default();
-    let mut due = pager.due(&deferred, limit)?;
+
+    let pager = build_pager(context, reader, options)?;
+    let stored = match consumer {
+        Some(consumer) => consumer.progress()?,
+        None => None,
+    };
+
+    // Indicators that have become valid since they were deferred go first.
+    let deferred_before = match &stored {
+        Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
+        None => BTreeSet::new(),
+    };
+    let due = pager.due(&deferred_before, limit)?;
+
+    // New events fill the rest of the page. A cursor in the request overrides the stored one.
     let room = if due.more { 0 } else { limit.saturating_sub(due.events) };
-    let before = stored.filter(|_| options.cursor.is_none());
-    let start = EventStreamPosition::default().to_string();
-    let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
-    let mut page = page_at(cursor, room)?;
-    if page.is_none() && before.is_some() {
-        // Start over: an unattended collector cannot act on an error, and duplicates are better than a gap.
-        tracing::warn!("the cursor of an IntelMQ consumer is no longer valid; restarting from the beginning");
-        cursor = &start;
-        page = page_at(cursor, room)?;
-    }
-    let invalid = || HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.");
-    let mut page = page.ok_or_else(invalid)?;
+    let resumed = if options.cursor.is_some() { None } else { stored };
+    let (cursor, mut page) = read_new_events(&pager, options.cursor.as_ref(), resumed.as_ref(), room)?;
     page.text.insert_str(0, &due.text);
     page.more |= due.more;
-    due.deferred.append(&mut page.deferred);
-    if due.deferred.len() > DEFERRED_MAX {
-        tracing::warn!(
-            "an IntelMQ consumer has over {DEFERRED_MAX} deferred objects; dropping those that become valid last"
-        );
-    }
-    let deferred = (deferred, due.deferred.into_iter().take(DEFERRED_MAX).collect());
-    let progress = ConsumerProgress { previous: (cursor.clone(), page.events), next: page.next.to_string(), deferred };
-    if let Some(ConsumerProgress { previous: (cursor, events), deferred, .. }) =
-        before.as_ref().filter(|_| options.overlap)
+
+    let deferred_after = merge_deferred(due.deferred, &mut page.deferred);
+    let progress = ConsumerProgress {
+        previous: (cursor, page.events),
+        next: page.next.to_string(),
+        deferred: (deferred_before, deferred_after),
+    };
+
+    if options.overlap
+        && let Some(resumed) = &resumed
     {
-        let again = if *events > 0 { page_at(cursor, *events)? } else { None };
-        page.text.insert_str(0, &(pager.due(&deferred.0, limit)?.text + &again.unwrap_or_default().text));
+        page.text.insert_str(0, &repeat_previous_page(&pager, resumed, limit)?);
     }
     Ok((page, progress))
 }
 
+/// Creates a pager that applies the request's `last` and `min_score`.
+fn build_pager<'a>(
+    context: &'a GatewayContext,
+    reader: &'a Reader<'a>,
+    options: &CollectEventsParams,
+) -> Result<IntelMqPager<'a>, HttpError> {
+    let now = context.hub.now().0;
+    let since = match &options.last {
+        Some(span) => now.saturating_sub(duration::seconds(span).map_err(HttpError::bad_request)?),
+        None => 0,
+    };
+    let min_score = match &options.min_score {
+        Some(score) => detection::min_score(score).map_err(HttpError::bad_request)?,
+        None => 0,
+    };
+
+    let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_min_score(min_score);
+    Ok(IntelMqPager { context, reader, detector, since, now })
+}
+
+/// Reads from the requested cursor, the stored one or the start. Returns the cursor that was used, and the page.
+fn read_new_events(
+    pager: &IntelMqPager<'_>,
+    requested: Option<&String>,
+    resumed: Option<&ConsumerProgress>,
+    limit: usize,
+) -> Result<(String, IntelMqPage), HttpError> {
+    let start = EventStreamPosition::default().to_string();
+    let mut cursor = requested.or(resumed.map(|progress| &progress.next)).unwrap_or(&start);
+    let mut page = read_at_cursor(pager, cursor, limit)?;
+
+    if page.is_none() && resumed.is_some() {
+        // Start over: an unattended collector cannot act on an error, and duplicates are better than a gap.
+        tracing::warn!("the cursor of an IntelMQ consumer is no longer valid; restarting from the beginning");
+        cursor = &start;
+        page = read_at_cursor(pager, cursor, limit)?;
+    }
+
+    match page {
+        Some(page) => Ok((cursor.clone(), page)),
+        None => Err(HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.")),
+    }
+}
+
+/// Returns `None` if the cursor is malformed or no longer valid.
+fn read_at_cursor(pager: &IntelMqPager<'_>, cursor: &str, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
+    match cursor.parse::<EventStreamPosition>() {
+        Ok(position) => pager.page(&position, limit),
+        Err(()) => Ok(None),
+    }
+}
+
+/// Moves `new` into `deferred`, and keeps the entries that become valid first.
+fn merge_deferred(
+    mut deferred: BTreeSet<DeferredIndicator>,
+    new: &mut BTreeSet<DeferredIndicator>,
+) -> BTreeSet<DeferredIndicator> {
+    deferred.append(new);
+    if deferred.len() > DEFERRED_MAX {
+        tracing::warn!(
+            "an IntelMQ consumer has over {DEFERRED_MAX} deferred objects; dropping those that become valid last"
+        );
+    }
+    deferred.into_iter().take(DEFERRED_MAX).collect()
+}
+
+/// Renders the events of the consumer's previous response again.
+fn repeat_previous_page(
+    pager: &IntelMqPager<'_>,
+    progress: &ConsumerProgress,
+    limit: usize,
+) -> Result<String, HttpError> {
+    let ConsumerProgress { previous: (cursor, events), deferred: (deferred_before, _), .. } = progress;
+    let page = if *events > 0 { read_at_cursor(pager, cursor, *events)? } else { None };
+    let due = pager.due(deferred_before, limit)?;
+    Ok(due.text + &page.unwrap_or_default().text)
+}
+
 /// Builds a body that saves the consumer's progress after the last chunk, so a disconnected client does not advance.
-fn advancing(mut text: Bytes, consumer: (Consumer, ConsumerProgress)) -> Body {
-    let mut unsaved = Some(consumer);
+fn advancing(mut text: Bytes, consumer: Consumer, progress: ConsumerProgress) -> Body {
+    let mut unsaved = Some((consumer, progress));
     Body::from_stream(futures::stream::iter(std::iter::from_fn(move || {
         if !text.is_empty() {
             return Some(Ok::<_, Infallible>(text.split_to(text.len().min(CHUNK_BYTES))));

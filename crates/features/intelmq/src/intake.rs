@@ -113,20 +113,25 @@ pub(crate) async fn post(
             "This account is read-only. The hub's operator can let it contribute or publish.",
         ));
     }
+
     let Query(SubmitEventsParams { route_victims }) =
         options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    if route_victims && !(caller.publishes && matches!(caller.kind, ClientKind::Organisation | ClientKind::Person)) {
+    let is_own_organisation = matches!(caller.kind, ClientKind::Organisation | ClientKind::Person);
+    if route_victims && !(caller.publishes && is_own_organisation) {
         return Err(HttpError::forbidden(
             "Only publishing accounts of the hub's own organisation may route victim events to other countries.",
         ));
     }
+
     let body = read_body(body, BODY_BYTES_MAX).await?;
+
+    // The task owns the permit, so the limit on concurrent work holds even if the client disconnects.
     let permit = intake.permits.clone().acquire_owned().await;
-    let take = move || {
+    let task = move || {
         let _permit = permit;
         intake.take(&caller, body, route_victims)
     };
-    let receipt = cresset_tasks::spawn_blocking(take).await.map_err(|error| HttpError::internal(&error))??;
+    let receipt = cresset_tasks::spawn_blocking(task).await.map_err(|error| HttpError::internal(&error))??;
     Ok((StatusCode::ACCEPTED, Json(receipt)))
 }
 
@@ -136,6 +141,7 @@ impl EventIntake {
         Self { hub: context.hub.clone(), suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
+    /// Writes the valid events of a request to the spool, and lists the invalid ones in the receipt.
     fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<SubmitEventsResponse, HttpError> {
         let mut receipt = SubmitEventsResponse::default();
         let groups = self.read(account, body, route_victims, &mut receipt)?;
@@ -143,31 +149,46 @@ impl EventIntake {
             let message = format!("The events belong to more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
+
         let mut chunks = Vec::new();
         let mut screening = self.suppressions.screening().map_err(ServiceError::from)?;
         for (group, events) in groups {
             for run in runs(&events) {
                 let mut valid = Vec::with_capacity(run.len());
                 keep_publishable(&group, run, &mut screening, &mut valid, &mut receipt)?;
+                if valid.is_empty() {
+                    continue;
+                }
+
                 receipt.accepted += valid.len();
-                receipt.routed += group.notify.map_or(0, |_| valid.len());
-                chunks.extend((!valid.is_empty()).then(|| (group.clone(), valid.len(), valid.join(","))));
+                if group.notify.is_some() {
+                    receipt.routed += valid.len();
+                }
+                chunks.push((group.clone(), valid.len(), valid.join(",")));
             }
         }
         receipt.errors.sort_by_key(|error| error.event);
-        if !chunks.is_empty() {
-            self.spool.add(chunks, self.hub.now()).map_err(|error| match error.kind {
-                ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
-                _ => error.into(),
-            })?;
-        } else if let Some(InvalidEventReport { event, line, cause }) = receipt.errors.first() {
-            return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
-        } else if receipt.skipped == 0 {
-            return Err(HttpError::bad_request("The request has no event."));
+
+        // With nothing to store, the request succeeds only if all its events were skipped as already shared.
+        if chunks.is_empty() {
+            if let Some(InvalidEventReport { event, line, cause }) = receipt.errors.first() {
+                return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
+            }
+            if receipt.skipped == 0 {
+                return Err(HttpError::bad_request("The request has no event."));
+            }
+            return Ok(receipt);
         }
+
+        self.spool.add(chunks, self.hub.now()).map_err(|error| match error.kind {
+            ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
+            _ => error.into(),
+        })?;
         Ok(receipt)
     }
 
+    /// Parses the posted events and groups those that can share a batch. Invalid and skipped events are counted in
+    /// `receipt`.
     fn read(
         &self,
         account: &Account,
@@ -176,23 +197,29 @@ impl EventIntake {
         receipt: &mut SubmitEventsResponse,
     ) -> Result<BTreeMap<BatchGroupKey, Vec<PostedIntelMqEvent>>, HttpError> {
         let unreadable = |error| HttpError::bad_request(format!("The body cannot be read: {error}."));
-        let countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
+        let routable_countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
+        let text = decode(body, BODY_BYTES_MAX).map_err(unreadable)?;
+
         let mut groups = BTreeMap::<BatchGroupKey, Vec<PostedIntelMqEvent>>::new();
         let mut number = 0;
-        let read = read_events(&decode(body, BODY_BYTES_MAX).map_err(unreadable)?, |line, event| {
+        let result = read_events(&text, |line, event| {
             number += 1;
             match event {
                 Err(cause) => receipt.reject(number, line, cause),
+
+                // It was collected from a hub, so it is shared already.
                 Ok(event) if event.is_served => receipt.skipped += 1,
                 Ok(event) => {
-                    let notify = event.victim_country.filter(|country| countries.contains(country));
+                    let notify = event.victim_country.filter(|country| routable_countries.contains(country));
                     let organisation = account.organisation.uuid;
                     let group = BatchGroupKey { account: account.id, organisation, feed: event.feed, notify };
                     groups.entry(group).or_default().push(PostedIntelMqEvent { event: number, line, json: event.json });
                 }
             }
         });
-        read.map(|()| groups).map_err(unreadable)
+        result.map_err(unreadable)?;
+
+        Ok(groups)
     }
 
     /// The countries with an active hub, besides this hub's.
@@ -207,7 +234,9 @@ impl EventIntake {
 impl SubmitEventsResponse {
     fn reject(&mut self, event: usize, line: usize, cause: String) {
         self.rejected += 1;
-        self.errors.extend((self.errors.len() < LISTED_MAX).then_some(InvalidEventReport { event, line, cause }));
+        if self.errors.len() < LISTED_MAX {
+            self.errors.push(InvalidEventReport { event, line, cause });
+        }
     }
 }
 
@@ -234,24 +263,40 @@ fn keep_publishable<'p>(
     receipt: &mut SubmitEventsResponse,
 ) -> Result<(), ServiceError> {
     let texts: Vec<&str> = events.iter().map(|posted| posted.json.as_str()).collect();
-    let BatchGroupKey { feed, notify, .. } = group.clone();
-    let batch = Batch { uuid: ObjectUuid([0; 16]), timestamp: Some(1), feed, default_tlp: None, notify };
-    let object = IntelMqFormat.parse(batch.write(&texts.join(",")).as_bytes()).map_err(|error| error.to_string());
-    let object = object.and_then(|it| refuse_classified(&it.units).map(|()| it).map_err(|error| error.to_string()));
-    let refusal = match (object, screening.as_mut()) {
-        (Err(cause), _) => Some(cause),
-        (Ok(object), Some(screening)) => screening.check_part(&object)?.map(|cause| cause.with_remedy()),
-        (Ok(_), None) => None,
+    let Some(cause) = find_refusal(group, &texts, screening)? else {
+        valid.extend(texts);
+        return Ok(());
     };
-    match (refusal, events) {
-        (None, _) => valid.extend(texts),
-        (Some(cause), [only]) => receipt.reject(only.event, only.line, cause),
-        (Some(_), []) => {}
-        (Some(_), _) => {
+
+    match events {
+        [] => {}
+        [only] => receipt.reject(only.event, only.line, cause),
+        _ => {
             let (first, second) = events.split_at(events.len() / 2);
             keep_publishable(group, first, screening, valid, receipt)?;
             keep_publishable(group, second, screening, valid, receipt)?;
         }
     }
     Ok(())
+}
+
+/// Builds a trial batch from the JSON of `events`, and returns why the hub would refuse it, if it would.
+fn find_refusal(
+    group: &BatchGroupKey,
+    events: &[&str],
+    screening: &mut Option<SuppressionScreener<'_>>,
+) -> Result<Option<String>, ServiceError> {
+    let BatchGroupKey { feed, notify, .. } = group.clone();
+    let batch = Batch { uuid: ObjectUuid([0; 16]), timestamp: Some(1), feed, default_tlp: None, notify };
+    let object = match IntelMqFormat.parse(batch.write(&events.join(",")).as_bytes()) {
+        Ok(object) => object,
+        Err(error) => return Ok(Some(error.to_string())),
+    };
+
+    if let Err(error) = refuse_classified(&object.units) {
+        return Ok(Some(error.to_string()));
+    }
+
+    let Some(screening) = screening else { return Ok(None) };
+    Ok(screening.check_part(&object)?.map(|cause| cause.with_remedy()))
 }

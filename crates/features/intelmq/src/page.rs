@@ -114,62 +114,109 @@ impl IntelMqPager<'_> {
     /// Adds the events of an object that were not sent yet; `false` if some are left.
     fn add(&self, handle: &ObjectHandle, limit: usize, page: &mut IntelMqPage) -> Result<bool, HttpError> {
         let Some(authorised) = self.reader.open(handle)? else { return Ok(true) };
+
+        // Resume within the object only if the cursor points into this very version.
         let version = format!("{}.{}", handle.object.uuid.hyphenated(), handle.object.version.0);
-        let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
+        let sent_before = match page.next.within.take() {
+            Some((cursor_version, sent)) if cursor_version == version => sent,
+            _ => 0,
+        };
+
+        // Remember the first indicator that is not valid yet, so that a later page can send it.
+        let decisions = self.detector.decide(&authorised)?;
+        let not_yet_valid = decisions.iter().filter(|(_, decision)| is_early(decision));
+        page.deferred.extend(not_yet_valid.map(|(indicator, _)| deferral(indicator, handle.object.uuid.0)).min());
+
+        let omitted: HashSet<ObjectUuid> = decisions
+            .into_iter()
+            .filter(|(_, decision)| self.leaves_out(decision))
+            .map(|(indicator, _)| indicator.uuid)
+            .collect();
+
         let mut total = 0;
-        let mut sent = before;
-        let decided = self.detector.decide(&authorised)?;
-        let early = decided.iter().filter(|(_, decision)| is_early(decision));
-        page.deferred.extend(early.map(|(indicator, _)| deferral(indicator, handle.object.uuid.0)).min());
-        let unfit = decided.into_iter().filter(|(_, decision)| self.leaves_out(decision));
-        let unfit: HashSet<ObjectUuid> = unfit.map(|(indicator, _)| indicator.uuid).collect();
-        let skipped = self.export(&authorised, |indicator, event| {
+        let mut sent = sent_before;
+        let unconvertible = self.export(&authorised, |indicator, event| {
             // Count skipped events too, so that cursors stay correct when a decision changes.
             total += 1;
-            if total <= before || page.is_full(limit) {
+            if total <= sent_before || page.is_full(limit) {
                 return;
             }
+
             sent = total;
-            if indicator.is_some_and(|uuid| unfit.contains(&uuid)) {
+            if indicator.is_some_and(|uuid| omitted.contains(&uuid)) {
                 page.skipped += 1;
             } else {
                 page.push(&event);
             }
         });
-        page.skipped += if before == 0 { skipped } else { 0 };
-        page.next.within = (sent < total).then_some((version, sent));
-        Ok(sent >= total)
+
+        // An object that spans several pages reports these only on its first.
+        if sent_before == 0 {
+            page.skipped += unconvertible;
+        }
+
+        let is_complete = sent >= total;
+        if !is_complete {
+            page.next.within = Some((version, sent));
+        }
+        Ok(is_complete)
     }
 
     /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
     pub(crate) fn due(&self, deferred: &BTreeSet<DeferredIndicator>, limit: usize) -> Result<IntelMqPage, HttpError> {
         let mut page = IntelMqPage::default();
-        for first @ (start, _, object) in deferred.iter().copied() {
-            if start > self.now || page.is_full(limit) {
+        for &first in deferred {
+            let (valid_from, ..) = first;
+            if valid_from > self.now || page.is_full(limit) {
                 page.deferred.insert(first);
-                continue;
+            } else {
+                self.add_due_events(first, limit, &mut page)?;
             }
-            let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { continue };
-            let mut fit = self.detector.decide(&authorised)?;
-            fit.retain(|(it, decision)| it.to_detect && (is_early(decision) || !self.leaves_out(decision)));
-            let unsent = BTreeSet::from_iter(fit.iter().map(|(it, _)| deferral(it, object)).filter(|it| *it >= first));
-            let due = unsent.iter().take_while(|(start, ..)| *start <= self.now).take(limit - page.events);
-            let due: HashSet<ObjectUuid> = due.map(|(_, indicator, _)| ObjectUuid(*indicator)).collect();
-            page.deferred.extend(unsent.into_iter().nth(due.len()));
-            self.export(&authorised, |indicator, event| {
-                if indicator.is_some_and(|uuid| due.contains(&uuid)) {
-                    page.push(&event);
-                }
-            });
         }
-        page.more = page.deferred.first().is_some_and(|(start, ..)| *start <= self.now);
+
+        page.more = page.deferred.first().is_some_and(|(valid_from, ..)| *valid_from <= self.now);
         Ok(page)
+    }
+
+    /// Adds the events of one object's indicators that have become valid, beginning with the indicator `first`.
+    fn add_due_events(&self, first: DeferredIndicator, limit: usize, page: &mut IntelMqPage) -> Result<(), HttpError> {
+        let (_, _, object) = first;
+        let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { return Ok(()) };
+
+        // Deferred indicators sort by the time at which they become valid, and are sent in that order.
+        let mut unsent = BTreeSet::new();
+        for (indicator, decision) in self.detector.decide(&authorised)? {
+            let is_wanted = indicator.to_detect && (is_early(&decision) || !self.leaves_out(&decision));
+            let position = deferral(&indicator, object);
+            if is_wanted && position >= first {
+                unsent.insert(position);
+            }
+        }
+
+        let due: HashSet<ObjectUuid> = unsent
+            .iter()
+            .take_while(|(valid_from, ..)| *valid_from <= self.now)
+            .take(limit - page.events)
+            .map(|(_, indicator, _)| ObjectUuid(*indicator))
+            .collect();
+
+        // A later page continues with the first indicator that is not sent now.
+        if let Some(next) = unsent.into_iter().nth(due.len()) {
+            page.deferred.insert(next);
+        }
+
+        self.export(&authorised, |indicator, event| {
+            if indicator.is_some_and(|uuid| due.contains(&uuid)) {
+                page.push(&event);
+            }
+        });
+        Ok(())
     }
 
     /// Emits an object's events, and returns the number of indicators that cannot be converted.
     fn export(&self, authorised: &AuthorisedView, emit: impl FnMut(Option<ObjectUuid>, String)) -> usize {
         let handle = authorised.handle();
-        let hub = self.context.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
+        let hub = if authorised.grant().is_anonymous() { None } else { self.context.hub.name_of(&handle.origin) };
         let exported = export_identified(self.context.access.formats(), authorised.view(), hub.as_deref(), emit);
         // One object must not stop the stream.
         exported.unwrap_or_else(|error| {

@@ -55,6 +55,7 @@ impl SpoolPublisher {
                 return false;
             }
         };
+
         let removed = self.deliver(&seal).await.and_then(|()| Ok(block_in_place(|| self.spool.remove(number, &seal))?));
         if let Err(error) = removed {
             let account = seal.group.account;
@@ -85,21 +86,27 @@ impl SpoolPublisher {
         }
     }
 
+    /// Publishes a sealed batch, or submits it for review if its account may not publish. Safe to repeat after a
+    /// crash.
     pub(crate) async fn deliver(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
         if block_in_place(|| self.is_delivered(seal))? {
             return Ok(());
         }
+
         let events = block_in_place(|| self.spool.events(seal))?;
         if events.is_empty() {
             return Ok(());
         }
+
         let BatchGroupKey { feed, notify, .. } = seal.group.clone();
         // TLP:AMBER lets the receiving hub pass the notification on to the victim.
         let default_tlp = notify.map(|_| Tlp::Amber);
         let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
         let document = Arc::new(batch.write(&events).into_bytes());
-        let account = self.account(&seal.group);
         drop(events);
+
+        // The account's permissions may have changed since it posted the events.
+        let account = self.account(&seal.group);
         if account.publishes && account.is_enabled() {
             match self.publish(&account, &batch, document.clone()).await {
                 // A retry would fail too, and the events are already acknowledged, so submit them for review.
@@ -109,21 +116,27 @@ impl SpoolPublisher {
                 result => return result,
             }
         }
+
         let version = ObjectVersion(seal.time.0);
-        let new = NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object: seal.uuid, version, title: batch.title() };
-        block_in_place(|| self.context.submissions.submit(&account, new, Arc::unwrap_or_clone(document))).map(drop)
+        let submission =
+            NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object: seal.uuid, version, title: batch.title() };
+        block_in_place(|| self.context.submissions.submit(&account, submission, Arc::unwrap_or_clone(document)))
+            .map(drop)
     }
 
     async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
         let GatewayContext { publisher, access, .. } = &self.context;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
+
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
         let media_type = Some(INTELMQ_MEDIA_TYPE.to_owned());
-        let order = PublishParameters { addressing, media_type, ..PublishParameters::default() };
+        let parameters = PublishParameters { addressing, media_type, ..PublishParameters::default() };
+
         let organisation = account.organisation.uuid;
         let claim = OwnershipClaim { organisation, object: batch.uuid, media_type: INTELMQ_MEDIA_TYPE, version: None };
         block_in_place(|| publisher.claim(&claim))?;
-        publisher.release(unattended_release(native, order)).await?;
+        publisher.release(unattended_release(native, parameters)).await?;
+
         let reader = access.reader(account.principal(), OUTPUT, std::sync::Weak::new());
         Ok(block_in_place(|| reader.record(AccessAction::Published, &batch.uuid))?)
     }

@@ -28,16 +28,18 @@ impl BatchScheduler {
         UnixSeconds(now): UnixSeconds,
     ) -> Option<BatchGroupKey> {
         // Also drop times too far ahead, so that setting the clock back does not stall batches.
-        self.0.retain(|_, spent| (now..=now + BURST * INTERVAL_S).contains(spent));
+        self.0.retain(|_, full_at| (now..=now + BURST * INTERVAL_S).contains(full_at));
+
         let has_budget =
-            |account| self.0.get(account).is_none_or(|spent| spent + INTERVAL_S <= now + BURST * INTERVAL_S);
-        let is_due = |one: &WaitingGroup<'a>| {
-            let age = now.abs_diff(one.since.0);
-            one.is_full || age >= WAIT_MAX_S || (age >= LINGER_S && has_budget(&one.group.account))
+            |account| self.0.get(account).is_none_or(|full_at| full_at + INTERVAL_S <= now + BURST * INTERVAL_S);
+        let is_due = |candidate: &WaitingGroup<'a>| {
+            let age = now.abs_diff(candidate.since.0);
+            candidate.is_full || age >= WAIT_MAX_S || (age >= LINGER_S && has_budget(&candidate.group.account))
         };
-        let chosen = waiting.filter(is_due).min_by_key(|one| one.since)?;
-        let spent = self.0.entry(chosen.group.account).or_insert(now);
-        *spent = (*spent + INTERVAL_S).min(now + BURST * INTERVAL_S);
+        let chosen = waiting.filter(is_due).min_by_key(|candidate| candidate.since)?;
+
+        let full_at = self.0.entry(chosen.group.account).or_insert(now);
+        *full_at = (*full_at + INTERVAL_S).min(now + BURST * INTERVAL_S);
         Some(chosen.group.clone())
     }
 }

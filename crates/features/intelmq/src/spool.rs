@@ -118,6 +118,7 @@ impl Spool {
             new.push((codec::encode(&SpoolRecord::Chunk(group.clone(), chunk)), text.into_bytes()));
             described.push((group, chunk));
         }
+
         let _adding = self.adding.read();
         self.with_index(|index| index.check_room(&described))??;
         // Write outside the index lock, so that concurrent requests can share a sync.
@@ -140,12 +141,15 @@ impl Spool {
         let sealing = |index: &mut SpoolIndex| {
             let Some(group) = choose(index.waiting()) else { return Ok(None) };
             let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
+
             let chunks = open.next_batch();
             let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
             let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
             let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
+
             for (_, chunk) in open.chunks.drain(..seal.chunks.len()) {
-                (open.events, open.bytes) = (open.events - chunk.events, open.bytes - chunk.bytes);
+                open.events -= chunk.events;
+                open.bytes -= chunk.bytes;
             }
             index.open.retain(|_, open| !open.chunks.is_empty());
             index.sealed.insert(number, seal.clone());
@@ -192,24 +196,28 @@ impl Spool {
         for (number, bytes) in self.stored.entries()? {
             let Ok(SpoolRecord::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
             let Some(text) = self.stored.document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
-            if !visit(SubjectDataItem::new("spooled IntelMQ events", number.0, None).keeping_rest(chunk.events > 1))? {
+
+            let item = SubjectDataItem::new("spooled IntelMQ events", number.0, None).keeping_rest(chunk.events > 1);
+            let should_erase = visit(item)?;
+            if !should_erase {
                 continue;
             }
-            let mut kept = Vec::new();
-            read_events(&[b"[", text.as_slice(), b"]"].concat(), |_, event| {
-                kept.extend(event.map(|event| event.json).ok().filter(|json| !needle.is_in_document(json.as_bytes())));
-            })
-            .map_err(ServiceError::integrity)?;
+            let remaining = select_unmatched_events(&text, needle)?;
+
+            // Block new chunks while this one is replaced. The index is rebuilt at its next use.
             let _exclusive = self.adding.write();
             let mut index = self.index.lock();
             *index = None;
-            if !kept.is_empty() {
-                let text = kept.join(",");
-                let chunk = SpoolChunk { events: kept.len() as u64, bytes: text.len() as u64, ..chunk };
-                self.stored.push(codec::encode(&SpoolRecord::Chunk(group, chunk)), text.into_bytes())?;
+
+            // Store the other events before removing the old chunk, so that a crash cannot lose them.
+            if !remaining.is_empty() {
+                let new_text = remaining.join(",");
+                let new_chunk = SpoolChunk { events: remaining.len() as u64, bytes: new_text.len() as u64, ..chunk };
+                self.stored.push(codec::encode(&SpoolRecord::Chunk(group, new_chunk)), new_text.into_bytes())?;
             }
             self.stored.remove(&[number])?;
         }
+
         Ok(())
     }
 
@@ -237,15 +245,31 @@ impl Spool {
                 }
             }
         }
+
         chunks.into_iter().for_each(|(number, (group, chunk))| index.add(group, number, chunk));
         Ok(index)
     }
 }
 
+/// Returns the JSON of the events in a chunk that do not contain `needle`.
+fn select_unmatched_events(chunk: &[u8], needle: &SubjectValueMatcher) -> Result<Vec<String>, ServiceError> {
+    let mut unmatched = Vec::new();
+    read_events(&[b"[", chunk, b"]"].concat(), |_, event| {
+        if let Ok(event) = event
+            && !needle.is_in_document(event.json.as_bytes())
+        {
+            unmatched.push(event.json);
+        }
+    })
+    .map_err(ServiceError::integrity)?;
+    Ok(unmatched)
+}
+
 impl SpoolIndex {
     fn add(&mut self, group: BatchGroupKey, number: QueueNumber, chunk: SpoolChunk) {
         let open = self.open.entry(group).or_default();
-        (open.events, open.bytes) = (open.events + chunk.events, open.bytes + chunk.bytes);
+        open.events += chunk.events;
+        open.bytes += chunk.bytes;
         open.chunks.push_back((number, chunk));
     }
 
@@ -264,6 +288,7 @@ impl SpoolIndex {
         groups.dedup();
         let groups = own().count() + groups.into_iter().filter(|group| !self.open.contains_key(group)).count();
         let bytes: u64 = new.iter().map(|(_, chunk)| chunk.bytes).sum();
+
         let has_room = groups <= GROUPS_PER_ACCOUNT_MAX
             && own().map(|open| open.chunks.len()).sum::<usize>() < CHUNKS_PER_ACCOUNT_MAX
             && own().map(|open| open.bytes).sum::<u64>() + bytes <= BYTES_PER_ACCOUNT_MAX
@@ -284,7 +309,8 @@ impl UnsealedChunks {
         let fitting = self.chunks.iter().take_while(|(_, chunk)| {
             let fits =
                 events == 0 || (events + chunk.events <= BATCH_EVENTS_MAX as u64 && bytes < BATCH_BYTES_MAX as u64);
-            (events, bytes) = (events + chunk.events, bytes + chunk.bytes);
+            events += chunk.events;
+            bytes += chunk.bytes;
             fits
         });
         fitting.map(|(number, _)| number.0).collect()
