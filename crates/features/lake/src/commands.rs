@@ -69,15 +69,22 @@ fn status(lake: &LakeStatus) -> String {
         LakeContent::Training => format!("training tables of the account {account}"),
         LakeContent::Log => "this hub's log".to_owned(),
     };
+
     let mut table = Table::new(2);
     table.row(["holds", &content]);
     table.row(["state", &target::target(&lake.target)]);
     for (name, text) in target::problem_rows(lake.target.error.as_ref()) {
         table.row([name, &text]);
     }
+
     // Hide the row counts after a failure, because the files may then contain fewer rows.
-    for (name, rows) in lake.summary.iter().filter(|_| lake.target.error.is_none()).flat_map(|summary| &summary.rows) {
-        table.row([name, &rows.to_string()]);
+    if lake.target.error.is_none()
+        && let Some(summary) = &lake.summary
+    {
+        for (name, rows) in &summary.rows {
+            table.row([name, &rows.to_string()]);
+        }
     }
+
     format!("{}: {}\n{}", clean(&lake.target.name), clean(&lake.location), table.render())
 }

@@ -38,7 +38,7 @@ outbound_section! {
         /// File with the secret of that key.
         pub key_file: Option<PathBuf>,
         /// Seconds between updates.
-        #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+        #[serde(default = "default_interval", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
     }
     paths: directory, key_file
@@ -89,26 +89,47 @@ impl LakeConfig {
 
     /// Validates the settings, including conflicts with other lakes.
     pub(crate) fn check(&self, others: &[Self]) -> Result<(), LakeError> {
-        let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-        let is_folder = |name: &str| is_plain(name) && !["", ".", ".."].contains(&name);
-        let s3_keys = [&self.url, &self.prefix, &self.region, &self.access_key, &self.proxy];
-        let s3_files = [&self.key_file, &self.ca, &self.certificate, &self.key];
-        let has_s3_keys = s3_keys.iter().any(|key| key.is_some()) || s3_files.iter().any(|file| file.is_some());
-        let problems = [
-            (self.name.is_empty() || !is_plain(&self.name), "`name` must consist of letters, digits, `.`, `_` and `-`"),
-            (others.iter().any(|other| other.name == self.name), "another [[lake]] has this name"),
-            (self.content != LakeContent::Log && self.account.is_none(), "`account` is missing"),
-            (self.content == LakeContent::Log && self.account.is_some(), "the log is public and takes no `account`"),
-            (self.directory.is_none() && self.url.is_none(), "`directory` or `url` is missing"),
-            (self.directory.is_some() && has_s3_keys, "`directory` cannot be combined with the settings of S3"),
-            (
-                !self.prefix().is_empty() && !self.prefix().split('/').all(is_folder),
+        if self.name.is_empty() || !has_only_plain_characters(&self.name) {
+            return Err(LakeError::Setting("`name` must consist of letters, digits, `.`, `_` and `-`"));
+        }
+        if others.iter().any(|other| other.name == self.name) {
+            return Err(LakeError::Setting("another [[lake]] has this name"));
+        }
+
+        if self.content != LakeContent::Log && self.account.is_none() {
+            return Err(LakeError::Setting("`account` is missing"));
+        }
+        if self.content == LakeContent::Log && self.account.is_some() {
+            return Err(LakeError::Setting("the log is public and takes no `account`"));
+        }
+
+        if self.directory.is_none() && self.url.is_none() {
+            return Err(LakeError::Setting("`directory` or `url` is missing"));
+        }
+        if self.directory.is_some() && self.has_s3_settings() {
+            return Err(LakeError::Setting("`directory` cannot be combined with the settings of S3"));
+        }
+        if !self.prefix().is_empty() && !self.prefix().split('/').all(is_valid_folder_name) {
+            return Err(LakeError::Setting(
                 "folder names in `prefix` must consist of letters, digits, `.`, `_` and `-`",
-            ),
-            (self.every == 0, "`every` must be at least 1s"),
-            (others.iter().any(|other| other.overlaps(&self.location())), "its location overlaps another [[lake]]"),
-        ];
-        problems.iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, problem)| Err(LakeError::Setting(problem)))
+            ));
+        }
+
+        if self.every == 0 {
+            return Err(LakeError::Setting("`every` must be at least 1s"));
+        }
+
+        // Whoever can read the outer of two nested lakes could read both.
+        if others.iter().any(|other| other.overlaps(&self.location())) {
+            return Err(LakeError::Setting("its location overlaps another [[lake]]"));
+        }
+        Ok(())
+    }
+
+    fn has_s3_settings(&self) -> bool {
+        let values = [&self.url, &self.prefix, &self.region, &self.access_key, &self.proxy];
+        let files = [&self.key_file, &self.ca, &self.certificate, &self.key];
+        values.iter().any(|value| value.is_some()) || files.iter().any(|file| file.is_some())
     }
 
     /// Whether one location contains the other, so that access to the outer one would expose both.
@@ -136,7 +157,15 @@ impl LakeConfig {
     }
 }
 
-const fn every() -> u64 {
+fn has_only_plain_characters(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+fn is_valid_folder_name(name: &str) -> bool {
+    has_only_plain_characters(name) && !["", ".", ".."].contains(&name)
+}
+
+const fn default_interval() -> u64 {
     30
 }
 

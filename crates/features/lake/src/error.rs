@@ -45,6 +45,7 @@ pub(crate) enum LakeError {
 }
 
 impl Diagnostic for LakeError {
+    /// Describes the error for the operator, with a hint at the remedy where one is known.
     fn problem(&self) -> Problem {
         match self {
             Self::Outbound(error) => error.problem(),
@@ -60,6 +61,7 @@ impl Diagnostic for LakeError {
                 "the bucket has or had versioning, which keeps withdrawn and erased data",
                 "delete it, and use a bucket without versioning",
             ),
+
             Self::File { path, cause } => Problem {
                 message: format!("cannot use `{}`: {cause}", path.display()),
                 hint: file_hint(cause).map(str::to_owned),
@@ -67,6 +69,7 @@ impl Diagnostic for LakeError {
             Self::Foreign(what) => {
                 Problem::hinted(format!("the export location already holds {what}"), "empty it, or choose another one")
             }
+
             Self::Account(error) => error.problem(),
             Self::Store(error) => error.problem(),
             Self::Outdated => Problem::hinted("the policy or the account changed during the export", "export again"),

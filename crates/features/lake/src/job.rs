@@ -132,6 +132,7 @@ impl LakeJob {
         let access = &self.context.access;
         let head = self.count_backlog(&mut cache, stop)?;
         self.config.check(&self.others)?;
+
         let exporter = LakeExporter {
             context: &self.context,
             logs: self.log.logs(),
@@ -142,6 +143,7 @@ impl LakeJob {
             stop,
         };
         let summary = exporter.update(&mut cache.memory, head)?;
+
         cache.counted = Some((head, 0));
         self.set_position(&access.encode_cursor(head)?)?;
         Ok(summary)
@@ -154,6 +156,7 @@ impl LakeJob {
             Some(counted) => counted,
             None => (access.decode_cursor(&self.position()?)?.unwrap_or(Cursor::START), 0),
         };
+
         for page in access.feed(after, COUNT_PAGE) {
             if stop.is_cancelled() {
                 return Err(LakeError::Interrupted);

@@ -64,13 +64,18 @@ impl LakeService {
         if !request.directory.is_absolute() {
             return Err(ServiceError::usage("the directory must be an absolute path"));
         }
+
+        // Normalise the path first, because locations are compared as text.
         let directory: PathBuf = request.directory.components().collect();
         if self.jobs.iter().any(|job| job.config.overlaps(&directory.to_string_lossy())) {
             return Err(ServiceError::usage("the directory overlaps a [[lake]] of the configuration")
                 .hint("choose another one"));
         }
-        let busy = || ServiceError::not_yet("another export is running").hint("try again when it has finished");
-        let _exporting = self.exporting.try_lock().ok_or_else(busy)?;
+
+        let Some(_exporting) = self.exporting.try_lock() else {
+            return Err(ServiceError::not_yet("another export is running").hint("try again when it has finished"));
+        };
+
         let exporter = LakeExporter {
             context: &self.context,
             logs: self.log.logs(),

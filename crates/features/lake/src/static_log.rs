@@ -25,60 +25,115 @@ pub(crate) fn update(
     target: &dyn LakeTarget,
     stop: &CancellationToken,
 ) -> Result<LakeSummary, LakeError> {
-    let logs = log.logs();
     let folder = log.origin.as_str();
-    let Some(head) = logs.head(&log.id)? else { return Ok(LakeSummary::default()) };
+    let Some(head) = log.logs().head(&log.id)? else { return Ok(LakeSummary::default()) };
     let size = head.head.size;
-    let checkpoint = format!("{folder}/checkpoint");
-    let earlier = target.get(&checkpoint)?.map(|note| earlier_size(log, &note, size)).transpose()?;
     let mut summary = LakeSummary { rows: [(LEAVES.to_owned(), size.0)].into(), files_written: 0 };
-    if earlier == Some(size) {
+
+    // The target's checkpoint says how far the last export got.
+    let checkpoint_path = format!("{folder}/checkpoint");
+    let exported_size = match target.get(&checkpoint_path)? {
+        Some(note) => Some(earlier_size(log, &note, size)?),
+        None => None,
+    };
+    if exported_size == Some(size) {
         return Ok(summary);
     }
+
     // The first upload can take hours, so resume it by skipping existing files.
-    let present = BTreeSet::from_iter(if earlier.is_none() { target.list(folder)? } else { Vec::new() });
-    let earlier = earlier.unwrap_or(TreeSize(0));
-    let mut completed = Vec::new();
-    let mut add = |path: String, before: u64, width: u64, content: &dyn Fn() -> Result<Vec<u8>, StoreError>| {
-        let path = format!("{folder}/{path}");
-        if stop.is_cancelled() {
-            return Err(LakeError::Interrupted);
-        } else if present.contains(&path) {
-            return Ok(());
-        } else if width == TILE_WIDTH && before > 0 {
-            completed.push(format!("{path}.p"));
+    let existing = BTreeSet::from_iter(if exported_size.is_none() { target.list(folder)? } else { Vec::new() });
+    let mut writer = TileWriter { log, target, stop, existing, replaced_partials: Vec::new(), files_written: 0 };
+    let old_size = exported_size.unwrap_or(TreeSize(0));
+    writer.write_leaf_bundles(old_size, size)?;
+    writer.write_hash_tiles(old_size, size)?;
+
+    // The checkpoint is written last, so that a reader always finds the tiles that it needs.
+    target.put(&checkpoint_path, head.note.into_bytes())?;
+    summary.files_written = writer.files_written + 1;
+
+    for partial_folder in writer.replaced_partials {
+        for path in target.list(&partial_folder)? {
+            target.delete(&path)?;
         }
-        summary.files_written += 1;
-        target.put(&path, content()?)
-    };
-    for (number, width) in leaf_bundles(size).skip_while(|(number, _)| (number + 1) * TILE_WIDTH <= earlier.0) {
-        let start = number * TILE_WIDTH;
-        add(format!("tile/entries/{}", number_path(number, width)), earlier.0.saturating_sub(start), width, &|| {
-            let leaves: Vec<_> = logs.entries(&log.id, start..start + width)?.iter().map(|entry| entry.leaf).collect();
-            let is_complete = leaves.len() as u64 == width;
-            is_complete.then(|| encode_leaves(&leaves)).ok_or(StoreError::Inconsistent { what: "log" })
-        })?;
-    }
-    for (tile, width) in tiles_of(size).filter(|(tile, width)| tile.width_in(earlier) < *width) {
-        add(tile.path(width), tile.width_in(earlier), width, &|| {
-            let hashes = logs.tree(&log.id)?.tile(tile.level, tile.index)?.unwrap_or_default();
-            let hashes = hashes.get(..width as usize).ok_or(StoreError::Inconsistent { what: "tile" })?;
-            Ok(hashes.iter().flat_map(|hash| hash.0).collect())
-        })?;
-    }
-    target.put(&checkpoint, head.note.into_bytes())?;
-    summary.files_written += 1;
-    // Delete partial tiles that a full tile has replaced.
-    for partial in completed {
-        target.list(&partial)?.iter().try_for_each(|path| target.delete(path))?;
     }
     Ok(summary)
+}
+
+/// Writes the tiles that have grown since the last export.
+struct TileWriter<'a> {
+    log: &'a LocalLog,
+    target: &'a dyn LakeTarget,
+    stop: &'a CancellationToken,
+    /// Paths that an interrupted first export has already written.
+    existing: BTreeSet<String>,
+    /// Folders of the partial tiles that a full tile has replaced.
+    replaced_partials: Vec<String>,
+    files_written: u64,
+}
+
+impl TileWriter<'_> {
+    fn write_leaf_bundles(&mut self, old_size: TreeSize, size: TreeSize) -> Result<(), LakeError> {
+        let log = self.log;
+        for (number, width) in leaf_bundles(size).skip_while(|(number, _)| (number + 1) * TILE_WIDTH <= old_size.0) {
+            let start = number * TILE_WIDTH;
+            let path = format!("tile/entries/{}", number_path(number, width));
+            self.write_tile(&path, old_size.0.saturating_sub(start), width, &|| {
+                let leaves: Vec<_> =
+                    log.logs().entries(&log.id, start..start + width)?.iter().map(|entry| entry.leaf).collect();
+                if leaves.len() as u64 != width {
+                    return Err(StoreError::Inconsistent { what: "log" });
+                }
+                Ok(encode_leaves(&leaves))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn write_hash_tiles(&mut self, old_size: TreeSize, size: TreeSize) -> Result<(), LakeError> {
+        let log = self.log;
+        for (tile, width) in tiles_of(size).filter(|(tile, width)| tile.width_in(old_size) < *width) {
+            self.write_tile(&tile.path(width), tile.width_in(old_size), width, &|| {
+                let hashes = log.logs().tree(&log.id)?.tile(tile.level, tile.index)?.unwrap_or_default();
+                let hashes = hashes.get(..width as usize).ok_or(StoreError::Inconsistent { what: "tile" })?;
+                Ok(hashes.iter().flat_map(|hash| hash.0).collect())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Writes a tile that has grown from `old_width` to `width` entries, unless it exists.
+    fn write_tile(
+        &mut self,
+        path: &str,
+        old_width: u64,
+        width: u64,
+        load_content: &dyn Fn() -> Result<Vec<u8>, StoreError>,
+    ) -> Result<(), LakeError> {
+        if self.stop.is_cancelled() {
+            return Err(LakeError::Interrupted);
+        }
+
+        let folder = self.log.origin.as_str();
+        let path = format!("{folder}/{path}");
+        if self.existing.contains(&path) {
+            return Ok(());
+        }
+
+        if width == TILE_WIDTH && old_width > 0 {
+            self.replaced_partials.push(format!("{path}.p"));
+        }
+        self.files_written += 1;
+        self.target.put(&path, load_content()?)
+    }
 }
 
 /// Returns the size of the target's checkpoint. Fails unless it is a prefix of this log, to avoid mixing tiles of two histories.
 fn earlier_size(log: &LocalLog, note: &[u8], size: TreeSize) -> Result<TreeSize, LakeError> {
     let earlier = str::from_utf8(note).ok().and_then(|note| SignedCheckpoint::claims(note).ok());
-    match earlier.map(|(checkpoint, _)| checkpoint).filter(|it| it.origin == log.origin && it.size <= size) {
+    match earlier
+        .map(|(checkpoint, _)| checkpoint)
+        .filter(|claimed| claimed.origin == log.origin && claimed.size <= size)
+    {
         Some(earlier) if log.logs().tree(&log.id)?.frontier_at(earlier.size)?.root() == earlier.root => {
             Ok(earlier.size)
         }

@@ -75,35 +75,55 @@ struct LakeUpdateRun<'a> {
 
 impl LakeExporter<'_> {
     /// Exports the changes up to `head`, which must have been read before this call.
-    pub(crate) fn update(&self, memory: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
-        let access = &self.context.access;
-        let remembered = memory.0.take();
-        let unversioned = match self.target.check_unversioned() {
-            // Versioning may have been enabled since the last update. Empty the lake below, so that queries see no stale rows.
-            Err(LakeError::Versioned) => Err(LakeError::Versioned),
-            checked => Ok(checked?),
+    pub(crate) fn update(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
+        // The cache is put back only on success, so the update after a failure starts from the manifest.
+        let mut cached = cache.0.take();
+
+        let has_versioning = match self.target.check_unversioned() {
+            Ok(()) => false,
+            Err(LakeError::Versioned) => true,
+            Err(error) => return Err(error),
         };
-        let stored = self.target.get(MANIFEST)?;
-        let (manifest, account) = self.claim(stored.as_deref())?;
-        let account = match unversioned.and(account) {
+        let manifest_bytes = self.target.get(MANIFEST)?;
+        let (manifest, account_lookup) = self.claim(manifest_bytes.as_deref())?;
+
+        // A lake that can no longer be updated is emptied, so that queries see no stale rows.
+        if has_versioning {
+            self.empty(manifest, manifest_bytes)?;
+            return Err(LakeError::Versioned);
+        }
+        let account = match account_lookup {
             Ok(account) => account,
-            Err(error) => return self.empty(manifest, stored).and(Err(error)),
+            Err(error) => {
+                self.empty(manifest, manifest_bytes)?;
+                return Err(error);
+            }
         };
+
         let request = Arc::new(());
         let reader = self.reader(&account, &request);
+
         // A changed manifest means that the lake was emptied, restored or remounted.
-        let remembered = remembered.filter(|(state, _)| state.stored == stored && state.account == manifest.account);
-        let (checkpoint, changed) = reader.changed_since(remembered.as_ref().map(|(_, checkpoint)| checkpoint))?;
-        let mut state = match remembered.filter(|_| changed.is_some()) {
+        cached = cached.filter(|(state, _)| state.stored == manifest_bytes && state.account == manifest.account);
+        let (checkpoint, changed) = reader.changed_since(cached.as_ref().map(|(_, checkpoint)| checkpoint))?;
+        if changed.is_none() {
+            // Any object may have changed.
+            cached = None;
+        }
+
+        let mut state = match cached {
             Some((state, _)) => state,
-            None => LakeState::load(self.target, access, manifest)?,
+            None => LakeState::load(self.target, &self.context.access, manifest)?,
         };
-        (state.stored, state.files_written) = (stored, 0);
+        state.stored = manifest_bytes;
+        state.files_written = 0;
+
         let scanner = FeedScanner { context: self.context, reader: &reader };
-        LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint }
-            .run(&mut state, changed, head)?;
+        let update = LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint };
+        update.run(&mut state, changed, head)?;
+
         let summary = state.summary();
-        memory.0 = Some((state, checkpoint));
+        cache.0 = Some((state, checkpoint));
         Ok(summary)
     }
 
@@ -114,6 +134,7 @@ impl LakeExporter<'_> {
         if !manifest.hub.is_empty() && manifest.hub != hub {
             return Err(LakeError::Foreign("the lake of another hub"));
         }
+
         let account = self.resolve_lake_account(manifest.account.clone())?;
         let is_other = |account: &Account| manifest.account.as_ref().is_some_and(|id| *id != account.id.to_string());
         let account = match account {
@@ -123,7 +144,9 @@ impl LakeExporter<'_> {
             }
             account => account,
         };
-        (manifest.hub, manifest.account) = (hub, account.as_ref().ok().map(|account| account.id.to_string()));
+
+        manifest.hub = hub;
+        manifest.account = account.as_ref().ok().map(|account| account.id.to_string());
         let disabled = || AccountPinError::Unknown(self.account.to_owned());
         let account = account.and_then(|account| account.is_enabled().then_some(account).ok_or_else(disabled));
         Ok((manifest, account.map_err(LakeError::from)))
@@ -134,12 +157,14 @@ impl LakeExporter<'_> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
         let ExportTrigger::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
+
         let pins = self.context.storage.key_values(Dataset::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         if let Some((id, setting)) = stored.split_once(' ').filter(|(_, setting)| *setting == self.account) {
             pin = AccountPin { setting: setting.to_owned(), id: Some(id.to_owned()) };
             return Ok(pin.resolve(&accounts, self.account));
         }
+
         let account = pin.resolve(&accounts, self.account);
         if let Ok(account) = &account {
             pins.set(lake, format!("{} {}", account.id, self.account).as_bytes())?;
@@ -168,17 +193,41 @@ impl LakeExporter<'_> {
 }
 
 impl LakeUpdateRun<'_> {
-    /// `changed` is `None` if any object may have changed.
+    /// Rescans the changed parts, adds parts up to `head`, and rewrites the files that are out of date. `changed`
+    /// is `None` if any object may have changed.
     fn run(&self, state: &mut LakeState, changed: Option<BTreeSet<ObjectUuid>>, head: Cursor) -> Result<(), LakeError> {
         let target = self.exporter.target;
+        // Delete the files that belong to no part.
         state.retain_files(target, |_| true)?;
-        let changed: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
-        for part in state.parts.iter_mut().filter(|part| changed.as_ref().is_none_or(|changed| part.holds_any(changed)))
-        {
-            self.scan(part, u64::MAX)?;
+
+        let changed_hashes: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
+        for part in &mut state.parts {
+            if changed_hashes.as_ref().is_none_or(|hashes| part.holds_any(hashes)) {
+                self.scan(part, u64::MAX)?;
+            }
         }
-        let (mut after, mut number) =
-            state.parts.last().map_or((Cursor::START, EMPTY), |it| (it.until, it.written.number));
+        self.append_parts(state, head)?;
+
+        // Merging leaves files without a part. They are deleted before writing, so that no row exists twice.
+        state.parts = plan::merge(std::mem::take(&mut state.parts));
+        let result = state.retain_files(target, |_| true).and_then(|()| self.write(state));
+
+        if let Err(error) = &result
+            && !matches!(error, LakeError::Interrupted | LakeError::Outdated)
+        {
+            // Withdrawn data must be deleted even if a full target rejects the replacement files. Report only the first error.
+            let _ = state.retain_files(target, |part| !part.is_stale);
+        }
+        result
+    }
+
+    /// Splits the change feed between the last part and `head` into new parts.
+    fn append_parts(&self, state: &mut LakeState, head: Cursor) -> Result<(), LakeError> {
+        let (mut after, mut number) = match state.parts.last() {
+            Some(last) => (last.until, last.written.number),
+            None => (Cursor::START, EMPTY),
+        };
+
         while after < head {
             number += 1;
             let written = ManifestPart { number, objects: Some(0), sightings: Some(0), ..ManifestPart::default() };
@@ -187,13 +236,7 @@ impl LakeUpdateRun<'_> {
             after = part.until;
             state.parts.push(part);
         }
-        state.parts = plan::merge(std::mem::take(&mut state.parts));
-        let result = state.retain_files(target, |_| true).and_then(|()| self.write(state));
-        if result.as_ref().is_err_and(|error| !matches!(error, LakeError::Interrupted | LakeError::Outdated)) {
-            // Withdrawn data must be deleted even if a full target rejects the replacement files. Report only the first error.
-            let _ = state.retain_files(target, |part| !part.is_stale);
-        }
-        result
+        Ok(())
     }
 
     fn scan(&self, part: &mut LakePart, weight_max: u64) -> Result<(), LakeError> {
@@ -201,8 +244,12 @@ impl LakeUpdateRun<'_> {
         Ok(part.scan(&self.scanner, weight_max)?)
     }
 
+    /// Replaces the files of every part that is out of date, in feed order.
     fn write(&self, state: &mut LakeState) -> Result<(), LakeError> {
         let LakeExporter { context, logs, target, stop, .. } = *self.exporter;
+
+        // First remove the outdated fingerprints from the manifest: after a crash, such a file may have the old or
+        // the new content.
         let mut pending = Vec::new();
         for (position, part) in state.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_current()) {
             part.written.objects = part.written.objects.filter(|written| *written == part.objects);
@@ -212,7 +259,8 @@ impl LakeUpdateRun<'_> {
         }
         state.save(target, &context.access)?;
         state.create_tables(target)?;
-        let mut saved = Instant::now();
+
+        let mut last_saved = Instant::now();
         for (position, scope, after, until) in pending {
             // The read permit, which limits concurrent reads, is released before writing, because the target may be slow.
             let permit = self.permit()?;
@@ -220,11 +268,14 @@ impl LakeUpdateRun<'_> {
             let rendered = ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
             drop((permit, members));
             state.replace(target, position, scope, rendered)?;
-            if saved.elapsed() >= SAVE_INTERVAL {
+
+            // Save the progress now and then, so that an interrupted export can resume.
+            if last_saved.elapsed() >= SAVE_INTERVAL {
                 state.save(target, &context.access)?;
-                saved = Instant::now();
+                last_saved = Instant::now();
             }
         }
+
         state.save(target, &context.access)
     }
 
@@ -233,8 +284,13 @@ impl LakeUpdateRun<'_> {
         let LakeExporter { context, stop, .. } = *self.exporter;
         let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit_in(ReadLane::Bulk)));
         let permit = permit.and_then(Result::ok).ok_or(LakeError::Interrupted)?;
-        let account = context.accounts.snapshot().get(&self.account.id).filter(|it| it.is_enabled()).cloned();
-        let now = account.map(|account| self.exporter.reader(&account, &Arc::new(())).checkpoint()).transpose()?;
-        now.filter(|now| now.has_basis_of(self.checkpoint)).map(|_| permit).ok_or(LakeError::Outdated)
+
+        let account = context.accounts.snapshot().get(&self.account.id).filter(|account| account.is_enabled()).cloned();
+        let Some(account) = account else { return Err(LakeError::Outdated) };
+        let current = self.exporter.reader(&account, &Arc::new(())).checkpoint()?;
+        if !current.has_basis_of(self.checkpoint) {
+            return Err(LakeError::Outdated);
+        }
+        Ok(permit)
     }
 }

@@ -34,12 +34,17 @@ impl LakePart {
     /// Scans the part's feed range, and shortens the range if `weight_max` is reached.
     pub(super) fn scan(&mut self, scanner: &FeedScanner<'_>, weight_max: u64) -> Result<(), StoreError> {
         let scanned = scanner.scan(self.after, self.until, weight_max)?;
-        (self.until, self.weight, self.objects, self.sightings) = (scanned.until, scanned.weight, 0, 0);
+        self.until = scanned.until;
+        self.weight = scanned.weight;
+
+        self.objects = 0;
+        self.sightings = 0;
         let sightings = threads::map(&scanned.members, |it| scanner.sightings(it).map(|(_, fingerprint)| fingerprint));
         for (member, sightings) in scanned.members.iter().zip(sightings) {
             self.objects = self.objects.wrapping_add(member.fingerprint);
             self.sightings = self.sightings.wrapping_add(sightings?);
         }
+
         self.hashes = scanned.members.iter().map(|member| short_hash(&member.current.handle.object.uuid)).collect();
         self.hashes.sort_unstable();
         self.is_stale = !self.is_current();
@@ -58,9 +63,12 @@ impl LakePart {
     /// Merges the next part into this one. Only one part's files are kept; they need no rewrite if the other part was empty.
     fn absorb(&mut self, next: Self) {
         if self.hashes.is_empty() {
-            (self.written, self.is_stale) = (next.written, next.is_stale);
+            self.written = next.written;
+            self.is_stale = next.is_stale;
         }
-        (self.until, self.weight) = (next.until, self.weight + next.weight);
+
+        self.until = next.until;
+        self.weight += next.weight;
         self.objects = self.objects.wrapping_add(next.objects);
         self.sightings = self.sightings.wrapping_add(next.sightings);
         self.hashes.extend(next.hashes);

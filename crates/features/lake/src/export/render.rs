@@ -28,6 +28,13 @@ pub(super) struct RenderedPart {
     pub(super) sightings: u64,
 }
 
+/// The fingerprints of some objects' rows, and of their sightings. Both are zero for no rows.
+#[derive(Clone, Copy, Default)]
+struct Fingerprints {
+    objects: u64,
+    sightings: u64,
+}
+
 pub(super) struct ParquetRenderer<'a> {
     pub(super) scanner: &'a FeedScanner<'a>,
     /// Used only to read log leaves, which contain no object content.
@@ -41,43 +48,50 @@ impl ParquetRenderer<'_> {
     pub(super) fn render(&self, members: &[LakeObject]) -> Result<RenderedPart, LakeError> {
         let files = PartFiles::default();
         let next = AtomicUsize::new(0);
-        let work = || -> Result<(u64, u64), LakeError> {
+        let work = || -> Result<Fingerprints, LakeError> {
             let mut batch = files.batch();
-            let mut sums = (0, 0);
+            let mut sums = Fingerprints::default();
             while let Some(member) = members.get(next.fetch_add(1, Ordering::Relaxed)) {
                 sums = add(sums, self.add_member(&mut batch, member)?);
             }
             batch.finish()?;
             Ok(sums)
         };
+
         let sums = threads::run(members.len(), work).into_iter().collect::<Result<Vec<_>, _>>()?;
-        let (objects, sightings) = sums.into_iter().fold((0, 0), add);
+        let Fingerprints { objects, sightings } = sums.into_iter().fold(Fingerprints::default(), add);
         Ok(RenderedPart { files: files.finish()?, objects, sightings })
     }
 
-    /// Returns the fingerprints of the rows that were added.
-    fn add_member(&self, batch: &mut RowBatch<'_>, member: &LakeObject) -> Result<(u64, u64), LakeError> {
+    /// Decrypts one object and adds its rows to `batch`. Returns the fingerprints of the rows that were added.
+    fn add_member(&self, batch: &mut RowBatch<'_>, member: &LakeObject) -> Result<Fingerprints, LakeError> {
         if self.stop.is_cancelled() {
             return Err(LakeError::Interrupted);
         }
-        let (sightings, fingerprint) = self.scanner.sightings(member)?;
+
+        let (sightings, sightings_fingerprint) = self.scanner.sightings(member)?;
         if self.scope == RenderScope::Sightings && sightings.is_empty() {
-            return Ok((0, 0));
+            return Ok(Fingerprints::default());
         }
+
         // An embargo or a retention limit may have ended since the scan; the next update then finds the difference.
-        let opened = self.scanner.reader.open_uncached(&member.current.handle)?;
-        let Some(opened) = opened.filter(|it| it.grant().digest() == member.current.grant) else { return Ok((0, 0)) };
+        let opened = match self.scanner.reader.open_uncached(&member.current.handle)? {
+            Some(opened) if opened.grant().digest() == member.current.grant => opened,
+            _ => return Ok(Fingerprints::default()),
+        };
+
         let current = self.version(&member.current)?;
         let earlier = member.earlier.iter().map(|version| self.version(version)).collect::<Result<Vec<_>, _>>()?;
-        let mut object =
+        let mut builder =
             ObjectRowBuilder::new(self.scanner.context.access.formats(), opened.view(), &current, &earlier);
         if self.scope == RenderScope::All {
-            object.add_content(batch)?;
+            builder.add_content(batch)?;
         }
         if !sightings.is_empty() {
-            self.add_sightings(batch, &mut object, &sightings)?;
+            self.add_sightings(batch, &mut builder, &sightings)?;
         }
-        Ok((member.fingerprint, fingerprint))
+
+        Ok(Fingerprints { objects: member.fingerprint, sightings: sightings_fingerprint })
     }
 
     fn add_sightings(
@@ -91,11 +105,13 @@ impl ParquetRenderer<'_> {
         let sightings = sightings.iter().map(|sighting| {
             let (hub, marking) = match &sighting.reported.reporter {
                 SightingReporter::Account { .. } => (Some(info.id()), None),
-                SightingReporter::Hub { hub, marking, is_passed_on } => {
-                    (Some(*hub).filter(|_| !is_passed_on), Some(marking))
-                }
+                SightingReporter::Hub { marking, is_passed_on: true, .. } => (None, Some(marking)),
+                SightingReporter::Hub { hub, marking, .. } => (Some(*hub), Some(marking)),
             };
-            let hub = hub.filter(|_| sighting.is_attributable).and_then(|hub| membership.roster.hub(&hub));
+            let hub = match hub {
+                Some(hub) if sighting.is_attributable => membership.roster.hub(&hub),
+                _ => None,
+            };
             (sighting, hub.map(|hub| hub.domain.as_str()), marking)
         });
         Ok(object.add_sightings(batch, sightings)?)
@@ -105,9 +121,11 @@ impl ParquetRenderer<'_> {
         let object = visible.handle.object;
         let membership = self.scanner.context.hub.membership();
         let mut version = VersionProvenance { number: object.version, stored: visible.handle.stored, leaf: None };
-        let Some((hub, log)) = membership.roster.log(&object.log).filter(|_| !visible.is_anonymous) else {
+        if visible.is_anonymous {
             return Ok(version);
-        };
+        }
+
+        let Some((hub, log)) = membership.roster.log(&object.log) else { return Ok(version) };
         let index = object.index.0;
         version.leaf = self.logs.entries(&object.log, index..index + 1)?.first().map(|entry| LeafProvenance {
             hub: hub.domain.clone(),
@@ -121,6 +139,9 @@ impl ParquetRenderer<'_> {
     }
 }
 
-fn add(one: (u64, u64), other: (u64, u64)) -> (u64, u64) {
-    (one.0.wrapping_add(other.0), one.1.wrapping_add(other.1))
+fn add(one: Fingerprints, other: Fingerprints) -> Fingerprints {
+    Fingerprints {
+        objects: one.objects.wrapping_add(other.objects),
+        sightings: one.sightings.wrapping_add(other.sightings),
+    }
 }

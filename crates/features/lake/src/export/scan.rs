@@ -47,37 +47,51 @@ pub(super) struct FeedScanner<'a> {
 }
 
 impl FeedScanner<'_> {
+    /// Collects the visible objects whose current version lies in a range of the change feed. Stops early once
+    /// their size reaches `weight_max`; the result says where the scan ended.
     pub(super) fn scan(&self, after: Cursor, until: Cursor, weight_max: u64) -> Result<ScannedRange, StoreError> {
         let mut scanned = ScannedRange { members: Vec::new(), until: after, weight: 0 };
         let mut seen = BTreeSet::new();
+
         'feed: while scanned.until < until {
             let page = self.context.access.feed(scanned.until, FEED_PAGE).next_page()?;
             let page_end = if page.more { page.next.min(until) } else { until };
             let mut rows: Vec<_> = page.into_stored().take_while(|(cursor, _)| *cursor <= until).collect();
-            let is_cut = cut(&mut rows, weight_max.saturating_sub(scanned.weight));
+            let is_truncated = cut(&mut rows, weight_max.saturating_sub(scanned.weight));
+
             let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
             let _prefetch = self.context.access.prefetch(&uuids);
-            let examined = threads::map(&rows, |(_, stored)| self.examine(stored));
-            for ((cursor, stored), examined) in rows.iter().zip(examined) {
+            let results = threads::map(&rows, |(_, stored)| self.examine(stored));
+
+            for ((cursor, stored), result) in rows.iter().zip(results) {
                 scanned.until = *cursor;
-                let Some((weight, member)) = examined?.filter(|_| seen.insert(stored.object.uuid)) else { continue };
+                let Some((weight, member)) = result? else { continue };
+                if !seen.insert(stored.object.uuid) {
+                    continue;
+                }
+
+                // A hidden object adds no member, but its weight counts: a policy change can make it visible.
                 scanned.weight += weight;
                 scanned.members.extend(member);
                 if scanned.weight >= weight_max {
                     break 'feed;
                 }
             }
-            if !is_cut {
+
+            // After a truncated page, the next one starts at the first row that was dropped.
+            if !is_truncated {
                 scanned.until = page_end;
             }
         }
+
         self.drop_repaired(&mut scanned)?;
         Ok(scanned)
     }
 
     pub(super) fn sightings(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
         let sightings = self.context.sightings.visible(self.reader, &member.current.handle)?;
-        let facts: Vec<_> = sightings.iter().map(|it| (it.reported.sighting.uuid, it.is_attributable)).collect();
+        let facts: Vec<_> =
+            sightings.iter().map(|visible| (visible.reported.sighting.uuid, visible.is_attributable)).collect();
         let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
         Ok((sightings, fingerprint))
     }
@@ -114,11 +128,12 @@ impl FeedScanner<'_> {
             version.is_anonymous |= current.is_anonymous;
             earlier.push(version);
         }
+
         let membership = self.context.hub.membership();
         let facts = |visible: &LakeVersion| {
             let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
             // Omit an anonymous origin, because it could be guessed from the fingerprints in the manifest.
-            let hub = membership.roster.hub(origin).filter(|_| !visible.is_anonymous);
+            let hub = if visible.is_anonymous { None } else { membership.roster.hub(origin) };
             let origin = hub.map(|hub| (hub.domain.clone(), object.log, object.index));
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
         };
@@ -149,8 +164,8 @@ fn cut(rows: &mut Vec<(Cursor, ObjectHandle)>, mut room: u64) -> bool {
         room = room.saturating_sub(stored.units + OBJECT_WEIGHT);
         room == 0
     };
-    let kept = rows.iter().position(fills).map_or(rows.len(), |last| last + 1);
-    rows.drain(kept..).len() > 0
+    let length = rows.iter().position(fills).map_or(rows.len(), |last| last + 1);
+    rows.drain(length..).len() > 0
 }
 
 /// A compact hash for tracking which objects are in a part. A collision only causes an extra scan.

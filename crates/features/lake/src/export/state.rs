@@ -6,7 +6,7 @@ use cresset_hub::access::AccessService;
 use cresset_provenance::catalog::Cursor;
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, file_path, part_number};
+use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, ManifestPart, file_path, part_number};
 use super::plan::LakePart;
 use super::render::{RenderScope, RenderedPart};
 use crate::error::LakeError;
@@ -36,27 +36,57 @@ impl LakeState {
     pub(super) fn load(target: &dyn LakeTarget, access: &AccessService, manifest: Manifest) -> Result<Self, LakeError> {
         let mut files = BTreeSet::new();
         for table in Table::ALL {
-            files.extend(target.list(table.name())?.iter().filter_map(|path| Some((table, part_number(table, path)?))));
-        }
-        let mut parts = Vec::new();
-        let mut after = Cursor::START;
-        let mut number = EMPTY;
-        if manifest.format != FORMAT {
-            files.iter().try_for_each(|(table, number)| target.delete(&file_path(*table, *number)))?;
-            files.clear();
-        }
-        for mut written in manifest.parts.into_iter().filter(|_| manifest.format == FORMAT) {
-            let is_in_order = (number + 1..u64::from(u32::MAX)).contains(&written.number);
-            let until = access.decode_cursor(&written.until)?.filter(|until| *until > after && is_in_order);
-            let Some(until) = until else { break };
-            let present = Table::ALL.into_iter().filter(|table| files.contains(&(*table, written.number)));
-            if !present.eq(written.rows.keys().copied()) {
-                written.objects = None;
+            for path in target.list(table.name())? {
+                if let Some(number) = part_number(table, &path) {
+                    files.insert((table, number));
+                }
             }
-            number = written.number;
-            parts.push(LakePart::new(std::mem::replace(&mut after, until), until, written));
         }
+
+        let parts = if manifest.format == FORMAT {
+            Self::restore_parts(manifest.parts, &files, access)?
+        } else {
+            // Another format has other rows for the same objects, so nothing can be reused.
+            for (table, number) in &files {
+                target.delete(&file_path(*table, *number))?;
+            }
+            files.clear();
+            Vec::new()
+        };
+
         Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, stored: None, files_written: 0 })
+    }
+
+    /// Turns the manifest's entries into parts, up to the first one that is invalid or out of order.
+    fn restore_parts(
+        entries: Vec<ManifestPart>,
+        files: &BTreeSet<(Table, u64)>,
+        access: &AccessService,
+    ) -> Result<Vec<LakePart>, LakeError> {
+        let mut parts = Vec::new();
+        let mut previous_end = Cursor::START;
+        let mut previous_number = EMPTY;
+
+        for mut entry in entries {
+            // A cursor from before a restore of the hub no longer decodes.
+            let Some(end) = access.decode_cursor(&entry.until)? else { break };
+            let has_valid_number = (previous_number + 1..u64::from(u32::MAX)).contains(&entry.number);
+            if end <= previous_end || !has_valid_number {
+                break;
+            }
+
+            // If the files are not those that the manifest lists, clear the fingerprint to force a rewrite.
+            let tables_with_file = Table::ALL.into_iter().filter(|table| files.contains(&(*table, entry.number)));
+            if !tables_with_file.eq(entry.rows.keys().copied()) {
+                entry.objects = None;
+            }
+
+            previous_number = entry.number;
+            parts.push(LakePart::new(previous_end, end, entry));
+            previous_end = end;
+        }
+
+        Ok(parts)
     }
 
     /// Writes the manifest if it has changed.
@@ -96,6 +126,7 @@ impl LakeState {
         Ok(())
     }
 
+    /// Replaces the files of the part at `position` with `rendered`, and updates its manifest entry in memory.
     pub(super) fn replace(
         &mut self,
         target: &dyn LakeTarget,
@@ -104,6 +135,8 @@ impl LakeState {
         mut rendered: RenderedPart,
     ) -> Result<(), LakeError> {
         let Some(mut written) = self.parts.get(position).map(|part| part.written.clone()) else { return Ok(()) };
+
+        // A table without rows has no file.
         for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
             if let Some((content, rows)) = rendered.files.remove(&table) {
                 self.put(target, (table, written.number), content)?;
@@ -113,14 +146,18 @@ impl LakeState {
                 written.rows.remove(&table);
             }
         }
+
         written.sightings = Some(rendered.sightings);
         if scope == RenderScope::All {
             written.objects = Some(rendered.objects);
         }
+
         if let Some(part) = self.parts.get_mut(position) {
             // Retry an unreadable object only when its part is next scanned, not on every update.
-            (part.objects, part.sightings) = (written.objects.unwrap_or_default(), rendered.sightings);
-            (part.written, part.is_stale) = (written, false);
+            part.objects = written.objects.unwrap_or_default();
+            part.sightings = rendered.sightings;
+            part.written = written;
+            part.is_stale = false;
         }
         Ok(())
     }

@@ -9,9 +9,9 @@ use cresset_hub::access::READERS_MAX;
 /// Fewer items are not worth starting a thread.
 const ITEMS_PER_THREAD_MIN: usize = 16;
 
-/// Runs `work` once in each of up to `most` threads, including this one.
-pub(super) fn run<T: Send>(most: usize, work: impl Fn() -> T + Sync) -> Vec<T> {
-    let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(READERS_MAX).min(most);
+/// Runs `work` once in each of up to `threads_max` threads, including this one.
+pub(super) fn run<T: Send>(threads_max: usize, work: impl Fn() -> T + Sync) -> Vec<T> {
+    let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(READERS_MAX).min(threads_max);
     std::thread::scope(|scope| {
         let spawn = |_| std::thread::Builder::new().name("lake".to_owned()).spawn_scoped(scope, &work).ok();
         let helpers: Vec<_> = (1..threads).filter_map(spawn).collect();

@@ -79,6 +79,7 @@ impl PartFiles {
             Entry::Occupied(file) => file.into_mut(),
             Entry::Vacant(place) => place.insert((writer(table)?, 0)),
         };
+
         let mut output = writer.next_row_group()?;
         let text = ByteArray::from(group.text);
         for values in &group.columns {
@@ -87,6 +88,7 @@ impl PartFiles {
                 column.close()?;
             }
         }
+
         *rows += group.rows as u64;
         output.close().map(drop)
     }
@@ -122,9 +124,11 @@ impl ColumnValues {
     fn push(&mut self, cell: Cell<'_>, all_text: &mut Vec<u8>) {
         let pushed = match cell {
             Cell::Text(text) => text.map(|text| self.push_text(text.as_bytes(), all_text)),
-            Cell::Integer(number) => number.and_then(|it| it.try_into().ok()).map(|it| self.numbers.push(it)),
+            Cell::Integer(number) => {
+                number.and_then(|value| value.try_into().ok()).map(|value| self.numbers.push(value))
+            }
             Cell::Time(seconds) => {
-                seconds.filter(|it| *it <= SECONDS_MAX).map(|it| self.numbers.push(it as i64 * 1_000))
+                seconds.filter(|value| *value <= SECONDS_MAX).map(|value| self.numbers.push(value as i64 * 1_000))
             }
             Cell::Flag(flag) => {
                 self.flags.push(flag);
@@ -163,6 +167,7 @@ fn writer(table: Table) -> Result<Writer> {
         .set_compression(Compression::SNAPPY)
         .set_statistics_enabled(EnabledStatistics::None)
         .set_column_statistics_enabled(SHARED_AT.into(), EnabledStatistics::Chunk);
+
     let mut fields = String::new();
     for (name, kind) in table.columns() {
         properties =
@@ -174,6 +179,7 @@ fn writer(table: Table) -> Result<Writer> {
             ColumnKind::Flag => format!("OPTIONAL BOOLEAN {name};"),
         };
     }
+
     let schema = parse_message_type(&format!("message {} {{ {fields} }}", table.name()))?;
     SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties.build()))
 }

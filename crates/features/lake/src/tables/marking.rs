@@ -9,31 +9,48 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 /// tag for review.
 pub(super) fn tags(marking: &Marking) -> String {
     let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned()];
-    tags.extend(marking.strip_attribution.then(|| "tlp:ex:chr".to_owned()));
-    tags.extend(marking.exercise.then(|| "exercise:cresset".to_owned()));
+    if marking.strip_attribution {
+        tags.push("tlp:ex:chr".to_owned());
+    }
+    if marking.exercise {
+        tags.push("exercise:cresset".to_owned());
+    }
     let role = marking.identifier_role.filter(|role| *role != IdentifierRole::Attacker);
-    tags.extend(role.and_then(IdentifierRole::tag).map(str::to_owned));
-    let mut add = |predicate: &str, value: &str| tags.push(format!("cresset:{predicate}=\"{value}\""));
-    for (predicate, value) in [
+    if let Some(tag) = role.and_then(IdentifierRole::tag) {
+        tags.push(tag.to_owned());
+    }
+
+    // An empty list of recipients allows nobody and gets a tag. An empty list of exclusions means nothing.
+    let restrictions = [
         ("releasable-to", marking.releasable_to.as_ref().map(list)),
-        ("not-releasable-to", Some(list(&marking.not_releasable_to)).filter(|list| !list.is_empty())),
+        ("not-releasable-to", Some(list(&marking.not_releasable_to)).filter(|text| !text.is_empty())),
         ("releasable-to-hubs", marking.releasable_to_hubs.as_ref().map(list)),
-        ("not-releasable-to-hubs", Some(list(&marking.not_releasable_to_hubs)).filter(|list| !list.is_empty())),
+        ("not-releasable-to-hubs", Some(list(&marking.not_releasable_to_hubs)).filter(|text| !text.is_empty())),
         ("sharing-groups", marking.groups.as_ref().map(list)),
         ("not-before", marking.not_before.map(|at| time(at.0))),
         ("destroy-by", marking.destroy_by.map(|at| time(at.0))),
-    ] {
-        value.inspect(|value| add(predicate, value));
+    ];
+    for (predicate, value) in restrictions {
+        if let Some(value) = value {
+            tags.push(format_tag(predicate, &value));
+        }
     }
-    for (predicate, terms) in [
+
+    // These get one tag for each of their values.
+    for (predicate, values) in [
         ("purpose", &marking.purposes),
         ("lawful-basis", &marking.lawful_bases),
         ("licence", &marking.licences),
         ("classification", &marking.classifications),
     ] {
-        terms.iter().for_each(|term| add(predicate, term));
+        tags.extend(values.iter().map(|value| format_tag(predicate, value)));
     }
+
     serde_json::Value::from(tags).to_string()
+}
+
+fn format_tag(predicate: &str, value: &str) -> String {
+    format!("cresset:{predicate}=\"{value}\"")
 }
 
 fn list(items: &BTreeSet<impl ToString>) -> String {

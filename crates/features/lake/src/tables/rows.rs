@@ -97,10 +97,14 @@ impl<'a> ObjectRowBuilder<'a> {
     ) -> Result<()> {
         let attributes = self.view.units().of_kind(UnitKind::Attribute);
         let markings: HashMap<_, _> = attributes.filter_map(|unit| Some((unit.uuid?, unit.marking.clone()))).collect();
-        for (visible, reporter, stated) in sightings {
+
+        for (visible, reporter, reporter_marking) in sightings {
             let sighting = &visible.reported.sighting;
-            let Some(marking) = markings.get(&sighting.attribute) else { continue };
-            let marking = marking.merge(stated.unwrap_or(marking));
+
+            // A sighting is at least as restricted as its attribute, and is left out if that is hidden.
+            let Some(attribute_marking) = markings.get(&sighting.attribute) else { continue };
+            let marking = attribute_marking.merge(reporter_marking.unwrap_or(attribute_marking));
+
             let kind = match sighting.kind {
                 SightingKind::Seen => "seen",
                 SightingKind::FalsePositive => "false-positive",
@@ -116,26 +120,32 @@ impl<'a> ObjectRowBuilder<'a> {
 
     /// Adds the object's row to the table `objects`. The row gets the strictest marking of the title, creator and tags in it.
     fn add_summary(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
-        let units = self.view.units();
-        let media_type = &self.view.share().media_type;
-        let schema = self.formats.schema(media_type);
         let mut marking = self.outer.clone();
-        let mut quote = |kinds: &[UnitKind], role: FieldRoles, limit: usize| {
-            let mut found = Vec::new();
-            for unit in kinds.iter().flat_map(|kind| units.of_kind(*kind)) {
-                for text in texts(schema, &unit, role).take(limit - found.len()) {
-                    marking = marking.merge(&unit.marking);
-                    found.push(cut(&text).to_owned());
-                }
-            }
-            found
-        };
-        let title = quote(&[UnitKind::Container, UnitKind::Other], FieldRoles::TITLE, 1).pop();
-        let creator = quote(&[UnitKind::Container, UnitKind::Other], FieldRoles::CREATOR_NAME, 1).pop();
-        let tags = Value::from(quote(&[UnitKind::Tag], FieldRoles::OBJECT_LABEL, usize::MAX)).to_string();
+        let header_kinds = [UnitKind::Container, UnitKind::Other];
+        let title = self.collect_texts(&header_kinds, FieldRoles::TITLE, 1, &mut marking).pop();
+        let creator = self.collect_texts(&header_kinds, FieldRoles::CREATOR_NAME, 1, &mut marking).pop();
+        let labels = self.collect_texts(&[UnitKind::Tag], FieldRoles::OBJECT_LABEL, usize::MAX, &mut marking);
+        let tags = Value::from(labels).to_string();
+
+        let media_type = &self.view.share().media_type;
         let cells = [text(short_name(media_type)), Text(title.as_deref()), Text(creator.as_deref()), text(&tags)];
         let first = self.earlier.first().unwrap_or(self.current);
         self.push(batch, Table::Objects, (self.current, first.shared_at()), &marking, &cells)
+    }
+
+    /// Returns up to `limit` texts with this role, and tightens `marking` by that of each unit that supplies one.
+    fn collect_texts(&self, kinds: &[UnitKind], role: FieldRoles, limit: usize, marking: &mut Marking) -> Vec<String> {
+        let units = self.view.units();
+        let schema = self.formats.schema(&self.view.share().media_type);
+
+        let mut found = Vec::new();
+        for unit in kinds.iter().flat_map(|kind| units.of_kind(*kind)) {
+            for value in texts(schema, &unit, role).take(limit - found.len()) {
+                *marking = marking.merge(&unit.marking);
+                found.push(cut(&value).to_owned());
+            }
+        }
+        found
     }
 
     fn add_provenance(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
@@ -151,17 +161,23 @@ impl<'a> ObjectRowBuilder<'a> {
     /// Adds one row per observable in each value, or a single row with a null observable if the value has none.
     fn add_observables(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let schema = self.formats.schema(&self.view.share().media_type);
-        let dated = |version: &VersionProvenance| {
-            (last_modified(schema, version.number, &Units::default()), version.shared_at())
-        };
-        let earlier: Vec<(u64, u64)> = self.earlier.iter().map(dated).collect();
+        let mut earlier_times = Vec::new();
+        for version in self.earlier {
+            let modified = last_modified(schema, version.number, &Units::default());
+            earlier_times.push((modified, version.shared_at()));
+        }
+
         for indicator in indicators(schema, self.view) {
             // An unchanged value keeps the time at which it was first shared.
-            let first = earlier.iter().find(|(modified, _)| *modified >= indicator.modified);
-            let shared_at = first.map_or(self.current.shared_at(), |(_, shared_at)| *shared_at);
+            let shared_at = match earlier_times.iter().find(|(modified, _)| *modified >= indicator.modified) {
+                Some((_, shared_at)) => *shared_at,
+                None => self.current.shared_at(),
+            };
+
             let uuid = indicator.uuid.hyphenated();
-            let none = indicator.observables.is_empty().then_some(None);
-            for observable in indicator.observables.iter().map(Some).chain(none) {
+            let row_count = indicator.observables.len().max(1);
+            for row in 0..row_count {
+                let observable = indicator.observables.get(row);
                 let canonical = observable.map(ToString::to_string);
                 let cells = [
                     text(&uuid),
@@ -178,6 +194,7 @@ impl<'a> ObjectRowBuilder<'a> {
                 self.push(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
             }
         }
+
         Ok(())
     }
 
@@ -211,8 +228,11 @@ impl<'a> ObjectRowBuilder<'a> {
         encoded
     }
 
+    /// Adds the row of one IntelMQ event: its most used fields as columns, and the whole event as JSON.
     fn add_event(&mut self, batch: &mut RowBatch<'_>, member: &RebuiltMember) -> Result<()> {
         let mut event: Map<String, Value> = serde_json::from_str(&member.json).unwrap_or_default();
+
+        // Values that policy has generalised get their own keys, so that nobody takes them for exact ones.
         for (path, _, token) in &member.generalised {
             if let (Some(PathStep::Key(key)), Ok(value)) = (path.first(), serde_json::from_str(token)) {
                 event.insert(format!("extra.generalised.{key}"), value);
@@ -220,6 +240,7 @@ impl<'a> ObjectRowBuilder<'a> {
         }
         let json =
             if member.generalised.is_empty() { member.json.clone() } else { Value::from(event.clone()).to_string() };
+
         let string = |key: &str| event.get(key).and_then(Value::as_str);
         let time = string("time.source").and_then(|time| time.parse::<jiff::Timestamp>().ok());
         let cells = [
@@ -234,6 +255,7 @@ impl<'a> ObjectRowBuilder<'a> {
             Integer(event.get("source.asn").and_then(Value::as_u64)),
             text(&json),
         ];
+
         self.push(batch, Table::IntelmqEvents, (self.current, self.current.shared_at()), &member.marking, &cells)
     }
 
@@ -244,6 +266,7 @@ impl<'a> ObjectRowBuilder<'a> {
             tracing::warn!(object = self.uuid, "skipping an unreadable alert");
             return Ok(());
         };
+
         let marking = self.view.units().markings().fold(self.outer.clone(), |strictest, one| strictest.merge(one));
         let cells = [
             text(alert.kind.name()),
@@ -265,15 +288,18 @@ impl<'a> ObjectRowBuilder<'a> {
         table: Table,
         (version, shared_at): (&VersionProvenance, u64),
         marking: &Marking,
-        own: &[Cell<'_>],
+        table_cells: &[Cell<'_>],
     ) -> Result<()> {
+        // The object's marking applies to every row. Most rows share a marking, so the merge and its tags are
+        // cached.
         let (marking, tags) = self.markings.entry(marking.clone()).or_insert_with(|| {
             let merged = marking.merge(&self.outer);
             let tags = marking::tags(&merged);
             (merged, tags)
         });
+
         let leaf = version.leaf.as_ref();
-        let common = [
+        let common_cells = [
             text(&self.uuid),
             Integer(Some(version.number.0)),
             Text(leaf.map(|leaf| leaf.hub.as_str())),
@@ -285,7 +311,8 @@ impl<'a> ObjectRowBuilder<'a> {
             text(marking.pap.label()),
             text(tags),
         ];
-        batch.push(table, common.iter().chain(own).copied())
+
+        batch.push(table, common_cells.iter().chain(table_cells).copied())
     }
 }
 

@@ -58,6 +58,7 @@ impl Table {
         Self::Topics,
     ];
 
+    /// Returns the name and type of each column: those common to all tables, then this table's own.
     pub(super) fn columns(self) -> impl Iterator<Item = Column> {
         let own: &[Column] = match self {
             Self::Objects => &[("format", Word), ("title", Text), ("creator", Word), ("tags", Word)],
@@ -104,6 +105,7 @@ impl Table {
             Self::Provenance => &[("is_current", Flag), ("stored_at", Time), ("leaf_hash", Text)],
             Self::Topics => &[("kind", Word), ("topic", Word), ("name", Word)],
         };
+
         COMMON.iter().chain(own).copied()
     }
 }

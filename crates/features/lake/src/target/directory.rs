@@ -59,7 +59,8 @@ impl LakeTarget for Directory {
         let mut folders = vec![folder.to_owned()];
         while let Some(folder) = folders.pop() {
             let path = self.0.join(&folder);
-            for entry in if_present(fs::read_dir(&path)).map_err(LakeError::file(&path))?.into_iter().flatten() {
+            let Some(entries) = if_present(fs::read_dir(&path)).map_err(LakeError::file(&path))? else { continue };
+            for entry in entries {
                 let entry = entry.map_err(LakeError::file(&path))?;
                 let list = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { &mut folders } else { &mut files };
                 list.push(format!("{folder}/{}", entry.file_name().to_string_lossy()));
@@ -70,7 +71,11 @@ impl LakeTarget for Directory {
 }
 
 fn create_folder(folder: &Path) -> io::Result<()> {
-    let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
+    let Some(parent) = folder.parent() else { return Ok(()) };
+    if folder.is_dir() {
+        return Ok(());
+    }
+
     create_folder(parent)?;
     match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
         // The export of another lake may have just created the same parent directory.

@@ -84,6 +84,7 @@ impl LakeTarget for Bucket {
         let prefix = self.key(folder) + "/";
         let mut paths = Vec::new();
         let mut token = None::<String>;
+
         // Also limit the number of pages, because pages may be empty.
         for _ in 0..LISTED_MAX / 100 {
             let continuation = token.as_deref().map(|token| ("continuation-token", token));
@@ -122,7 +123,8 @@ impl Bucket {
         String::from_utf8(body).map_err(|_| LakeError::NotS3)
     }
 
-    /// `query` must be sorted by name.
+    /// Sends a signed request and returns the response body. Retries after a server error. `query` must be sorted
+    /// by name.
     fn request(
         &self,
         verb: Verb,
@@ -132,20 +134,25 @@ impl Bucket {
         bytes_max: usize,
     ) -> Result<Vec<u8>, LakeError> {
         let timeout = REQUEST_TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_S_MIN);
+
         let send = async {
             let mut pauses = RETRY_PAUSES.into_iter();
             loop {
                 let signed = self.sign(verb, key, query);
                 let request = self.remote.request_with_query(method(verb), key, signed.query()).body(body.clone());
                 let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
+
                 // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
-                let asked = retry_after(&response.headers).unwrap_or_default();
-                match pauses.next().filter(|pause| response.status.is_server_error() && asked <= *pause) {
-                    Some(pause) => tokio::time::sleep(pause).await,
-                    None => return body_of(verb, response),
+                let requested_pause = retry_after(&response.headers).unwrap_or_default();
+                match pauses.next() {
+                    Some(pause) if response.status.is_server_error() && requested_pause <= pause => {
+                        tokio::time::sleep(pause).await
+                    }
+                    _ => return body_of(verb, response),
                 }
             }
         };
+
         Handle::current().block_on(self.stop.run_until_cancelled(send)).unwrap_or(Err(LakeError::Interrupted))
     }
 
