@@ -26,6 +26,11 @@ enum ReplyAction {
     Wait,
 }
 
+fn no_waiting_query_error() -> ServiceError {
+    ServiceError::not_found_text("no such query is waiting for approval")
+        .hint("`cresset match list` shows pending queries; a query expires after two days")
+}
+
 impl MatchingService {
     /// Approves or refuses a query that awaits manual approval. `by` identifies the operator.
     pub async fn decide(
@@ -35,30 +40,35 @@ impl MatchingService {
         approves: bool,
     ) -> Result<ReceivedQuery, ServiceError> {
         self.blocking(move |matching| {
-            let absent = || {
-                ServiceError::not_found_text("no such query is waiting for approval")
-                    .hint("`cresset match list` shows pending queries; a query expires after two days")
-            };
-            let handle = matching.messages().current(&id)?.ok_or_else(absent)?;
-            {
-                let _answering = matching.answering.lock();
-                let waiting = matching.received(&handle)?.filter(|query| query.awaits_approval(matching.now()));
-                let decision = if approves {
-                    QueryDecision::Approved
-                } else {
-                    QueryDecision::Refused(MatchRejectionReason::Declined.name().to_owned())
-                };
-                let decided = ReceivedQueryRecord { decision, by: Some(by.clone()), ..waiting.ok_or_else(absent)? };
-                matching.records.put(&decided)?;
-            }
+            let handle = matching.messages().current(&id)?.ok_or_else(no_waiting_query_error)?;
+            matching.store_decision(&handle, &by, approves)?;
             tracing::info!(query = %id.hyphenated(), by, approves, "an operator decided on a match query");
+
             // On failure the decision stays stored, and the background task retries the reply.
             if let Err(error) = matching.process_query(&handle) {
                 tracing::warn!(query = %id.hyphenated(), %error, "cannot reply to a match query yet");
             }
-            Ok(matching.received_query(&matching.received(&handle)?.ok_or_else(absent)?))
+
+            let query = matching.received(&handle)?.ok_or_else(no_waiting_query_error)?;
+            Ok(matching.received_query(&query))
         })
         .await
+    }
+
+    /// Stores an operator's decision. Fails unless the query still awaits approval.
+    fn store_decision(&self, handle: &ObjectHandle, operator: &str, approves: bool) -> Result<(), ServiceError> {
+        let _answering = self.answering.lock();
+        let query = match self.received(handle)? {
+            Some(query) if query.awaits_approval(self.now()) => query,
+            _ => return Err(no_waiting_query_error()),
+        };
+
+        let decision = if approves {
+            QueryDecision::Approved
+        } else {
+            QueryDecision::Refused(MatchRejectionReason::Declined.name().to_owned())
+        };
+        self.records.put(&ReceivedQueryRecord { decision, by: Some(operator.to_owned()), ..query })
     }
 
     /// Processes another hub's query. Returns `true` if it is finished, or `false` if it must be retried later.
@@ -67,16 +77,21 @@ impl MatchingService {
         if !self.takes_part(&handle.origin) {
             return Ok(false);
         }
+
+        // One query at a time, so that two cannot spend the same quota.
         let _answering = self.answering.lock();
         let known = self.received(handle)?;
         let usage = self.usage(&handle.origin)?;
         match &known {
             Some(query) if query.is_closed || self.now() >= query.until => return Ok(true),
             Some(query) if query.decision == QueryDecision::Open && self.needs_approval() => return Ok(false),
+            // The reply was published, but the query was not closed afterwards.
             Some(query) if self.has_replied(query)? => return self.close(query.clone(), None),
+            // Each refusal costs a signature, so a hub that has had too many today is ignored.
             None if usage.refusals >= REFUSALS_MAX => return Ok(true),
             _ => self.check_ready()?,
         }
+
         let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open(handle)? else {
             return Ok(true);
         };
@@ -92,18 +107,39 @@ impl MatchingService {
             is_closed: false,
             withheld: None,
         });
-        let plan = |body| self.plan(ObjectUuid(query.reply), body, [handle.origin].into());
-        match self.reply_to(&handle.origin, &query, &elements, &usage)? {
+
+        let action = self.reply_to(&handle.origin, &query, &elements, &usage)?;
+        self.apply_reply_action(action, handle.origin, id, query, usage)
+    }
+
+    /// Carries out `action` for the query `id` of the hub `asker`, and updates that hub's usage. Returns whether the query is finished.
+    fn apply_reply_action(
+        &self,
+        action: ReplyAction,
+        asker: HubId,
+        id: ObjectUuid,
+        query: ReceivedQueryRecord,
+        usage: QuotaUsage,
+    ) -> Result<bool, ServiceError> {
+        let reply_uuid = ObjectUuid(query.reply);
+        match action {
             ReplyAction::Wait => Ok(false),
-            ReplyAction::AskPerson => self.records.put(&query).map(|()| false),
+            ReplyAction::AskPerson => {
+                self.records.put(&query)?;
+                Ok(false)
+            }
             ReplyAction::Answer(offer, elements) => {
-                let outgoing = plan(MatchBody::Answer { query: id, offer, elements })?;
+                let outgoing =
+                    self.plan(reply_uuid, MatchBody::Answer { query: id, offer, elements }, [asker].into())?;
+
+                // An earlier attempt may have charged the quota and then failed to send.
                 let cost = if query.decision == QueryDecision::Charged { 0 } else { query.size as u64 };
                 let usage = QuotaUsage { elements: usage.elements + cost, ..usage };
                 self.send_reply(outgoing, ReceivedQueryRecord { decision: QueryDecision::Charged, ..query }, &usage)
             }
             ReplyAction::Refuse(cause) => {
-                let outgoing = plan(MatchBody::Refusal { query: id, cause })?;
+                let outgoing = self.plan(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
+
                 let is_counted = matches!(query.decision, QueryDecision::Refused(_));
                 let usage = QuotaUsage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
                 let decision = QueryDecision::Refused(cause.name().to_owned());
@@ -121,11 +157,13 @@ impl MatchingService {
             QueryDecision::Open => (ReceivedState::Waiting, None),
             _ => (ReceivedState::Sending, None),
         };
+
         let id = query.id.clone();
         let from = self.name_of(&query.hub);
         ReceivedQuery { id, from, at: query.at, size: query.size, state, detail, by: query.by.clone() }
     }
 
+    /// Decides whether to answer a query, refuse it, ask an operator, or wait for this hub's offer.
     fn reply_to(
         &self,
         asker: &HubId,
@@ -137,7 +175,10 @@ impl MatchingService {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::from_name(cause)));
         }
         let Some(config) = &self.config else { return Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)) };
-        let Some((offered, key)) = self.current_offer()?.filter(|(it, _)| it.recipients.contains(&query.hub)) else {
+
+        // A hub that is not a recipient of the current offer waits if it will get the next one.
+        let Some((offered, key)) = self.current_offer()?.filter(|(offer, _)| offer.recipients.contains(&query.hub))
+        else {
             return match self.offer_recipients() {
                 Ok(recipients) if recipients.contains(asker) => Ok(ReplyAction::Wait),
                 Err(error) if error.kind != ErrorKind::Invalid => Err(error),
@@ -147,13 +188,17 @@ impl MatchingService {
         if !self.is_recently_validated(&offered) {
             return Ok(ReplyAction::Wait);
         }
-        let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
+
         // Count pending queries too, so that operators are never asked to approve more than the quota allows.
-        let wanted = query.size as u64 + if needs_person { self.waiting_elements(&query.hub)? } else { 0 };
+        let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
+        let pending = if needs_person { self.waiting_elements(&query.hub)? } else { 0 };
+        let wanted = query.size as u64 + pending;
         let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.quota_of(hub));
         if query.decision != QueryDecision::Charged && usage.elements + wanted > quota {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::Quota));
         }
+
+        // One invalid element makes the whole query invalid, and no operator is asked about it.
         let evaluated: Option<Vec<EncodedGroupElement>> =
             elements.iter().map(|element| key.blind_evaluate(element)).collect();
         let offer = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;

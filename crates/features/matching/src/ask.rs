@@ -24,41 +24,48 @@ impl MatchingService {
         self.blocking(move |matching| matching.send_query(by, &form)).await
     }
 
+    /// Blinds the values of `form`, stores what is needed to unblind the answers, and sends the query.
     fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
-        let question = QueryPlaintext { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
-        if question.values.is_empty() {
-            return Err(ServiceError::usage("the query contains no values").hint("give one value on each line"));
-        }
-        if question.reason.chars().count() > REASON_CHARS_MAX {
-            return Err(ServiceError::usage(format!("the reason must have at most {REASON_CHARS_MAX} characters")));
-        }
-        let to = self.holders(&form.to)?;
+        let question = parse_question(form)?;
+        let holders = self.holders(&form.to)?;
         self.check_ready()?;
+
+        // Queries come in a few fixed sizes, which hides the exact number of values.
         let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
         let id = new_id();
         let seed = new_seed()?;
-        // Pad the query with empty values: with a fresh blinding factor, they look as random as real ones.
-        let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
-        let elements = (0..size).map(|position| blinded(&Blind::of_seed(&seed, position), key(position))).collect();
-        let outgoing = self.plan(id, MatchBody::Query { elements }, to.clone())?;
+        let elements = blind_values(&question, &seed, size);
+
+        // Fail if policy withholds the query from every hub.
+        let outgoing = self.plan(id, MatchBody::Query { elements }, holders.clone())?;
         outgoing.recipients()?;
-        let outcome = |hub: &HubId| outgoing.withheld_from(hub).map_or(HolderOutcome::Waiting, HolderOutcome::NotAsked);
+
+        let mut outcomes = Vec::new();
+        for hub in &holders {
+            let outcome = match outgoing.withheld_from(hub) {
+                Some(reason) => HolderOutcome::NotAsked(reason),
+                None => HolderOutcome::Waiting,
+            };
+            outcomes.push((hub.to_string(), outcome));
+        }
+
         let at = self.now();
-        let text = Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?);
-        let asked = SentQuery {
+        let plaintext_json = Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?);
+        let record = SentQuery {
             id: id.hyphenated(),
             at,
             by,
             size,
-            question: self.secrets.put(&text, at.saturating_add(KEPT_S))?,
+            question: self.secrets.put(&plaintext_json, at.saturating_add(KEPT_S))?,
             blinds: self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?,
-            holders: to.iter().map(|hub| (hub.to_string(), outcome(hub))).collect(),
+            holders: outcomes,
             reveals: Vec::new(),
         };
+
         // Store the record before sending, because a response can arrive within milliseconds.
-        self.records.put(&asked)?;
+        self.records.put(&record)?;
         if let Err(error) = self.release(outgoing) {
-            self.forget(&asked)?;
+            self.forget(&record)?;
             return Err(error);
         }
         Ok(id)
@@ -66,51 +73,71 @@ impl MatchingService {
 
     fn holders(&self, names: &[String]) -> Result<BTreeSet<HubId>, ServiceError> {
         let others = self.others()?;
-        let named = |name: &String| {
-            Some(self.find_hub(name)?).filter(|hub| others.contains(hub)).ok_or_else(|| {
-                ServiceError::usage(format!("`{name}` is not another active hub with the roster role `matching`"))
-                    .hint("`cresset match list` shows the hubs that take part")
-            })
-        };
-        if names.is_empty() { Ok(others.clone()) } else { names.iter().map(named).collect() }
+        if names.is_empty() {
+            return Ok(others);
+        }
+
+        let mut hubs = BTreeSet::new();
+        for name in names {
+            let hub = self.find_hub(name)?;
+            if !others.contains(&hub) {
+                return Err(ServiceError::usage(format!(
+                    "`{name}` is not another active hub with the roster role `matching`"
+                ))
+                .hint("`cresset match list` shows the hubs that take part"));
+            }
+            hubs.insert(hub);
+        }
+        Ok(hubs)
     }
 
     /// Destroys a query's values, blinding factors and results.
-    pub(crate) fn forget(&self, asked: &SentQuery) -> Result<(), ServiceError> {
-        self.secrets.destroy(&[asked.question, asked.blinds])?;
-        self.records.apply(vec![removed(asked)])
+    pub(crate) fn forget(&self, query: &SentQuery) -> Result<(), ServiceError> {
+        self.secrets.destroy(&[query.question, query.blinds])?;
+        self.records.apply(vec![removed(query)])
     }
 
     /// Returns the query's values and reason, or `None` if they are destroyed or expired.
-    pub(crate) fn question(&self, asked: &SentQuery) -> Result<Option<QueryPlaintext>, ServiceError> {
-        let text = self.secrets.get(asked.question)?.filter(|_| self.now() < asked.at.saturating_add(KEPT_S));
-        text.map(|text| decode(&text)).transpose()
+    pub(crate) fn question(&self, query: &SentQuery) -> Result<Option<QueryPlaintext>, ServiceError> {
+        let Some(text) = self.secrets.get(query.question)? else { return Ok(None) };
+        if self.now() >= query.at.saturating_add(KEPT_S) {
+            return Ok(None);
+        }
+        decode(&text).map(Some)
     }
 
     /// Records an answer or refusal and returns whether the outcome is final. Only a hub's first reply counts.
     pub(crate) fn process_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         let Some(MatchMessage { body, .. }) = self.open(handle)? else { return Ok(true) };
         let (MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }) = &body else { return Ok(true) };
+
+        // Ignore the reply unless this hub asked its sender, and still waits for it.
         let _asking = self.asking.lock();
         let hub = handle.origin.to_string();
-        let Some(mut asked) = self.records.get::<SentQuery>(&query.hyphenated())? else { return Ok(true) };
-        let Some(position) = asked.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
+        let Some(mut record) = self.records.get::<SentQuery>(&query.hyphenated())? else { return Ok(true) };
+        let Some(position) = record.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
             return Ok(true);
         };
+
         let outcome = match &body {
-            MatchBody::Answer { offer, elements, .. } => self.outcome(&asked, &handle.origin, offer, elements)?,
+            MatchBody::Answer { offer, elements, .. } => self.outcome(&record, &handle.origin, offer, elements)?,
             MatchBody::Refusal { cause, .. } => Some(HolderOutcome::Refused(cause.name().to_owned())),
             MatchBody::Offer { .. } | MatchBody::Query { .. } => None,
         };
-        let (Some(outcome), Some((_, known))) = (outcome, asked.holders.get_mut(position)) else { return Ok(true) };
+        let Some(outcome) = outcome else { return Ok(true) };
+
+        // Store the outcome, and wake those who wait for results.
+        let Some((_, stored_outcome)) = record.holders.get_mut(position) else { return Ok(true) };
         let is_final = !outcome.is_open();
-        if *known != outcome {
-            *known = outcome;
-            self.records.put(&asked)?;
+        if *stored_outcome != outcome {
+            *stored_outcome = outcome;
+            self.records.put(&record)?;
             self.results.send_replace(());
         }
-        if !asked.holders.iter().any(|(_, outcome)| outcome.is_open()) {
-            self.secrets.destroy(&[asked.blinds])?;
+
+        // The blinding factors are needed only until the last hub has replied.
+        if !record.holders.iter().any(|(_, outcome)| outcome.is_open()) {
+            self.secrets.destroy(&[record.blinds])?;
         }
         Ok(is_final)
     }
@@ -118,14 +145,15 @@ impl MatchingService {
     /// Unblinds a hub's answer and looks up each value in that hub's offer. `None` if the query's secrets are already destroyed.
     fn outcome(
         &self,
-        asked: &SentQuery,
+        query: &SentQuery,
         holder: &HubId,
         offer: &ObjectUuid,
         elements: &[EncodedGroupElement],
     ) -> Result<Option<HolderOutcome>, ServiceError> {
-        let (Some(seed), Some(question)) = (self.secrets.seed(asked.blinds)?, self.question(asked)?) else {
+        let (Some(seed), Some(question)) = (self.secrets.seed(query.blinds)?, self.question(query)?) else {
             return Ok(None);
         };
+
         // Use only the offer that the answer refers to. With another offer's key, every value would appear absent.
         let Some(handle) = self.messages().current(offer)?.filter(|handle| handle.origin == *holder) else {
             return Ok(Some(HolderOutcome::OfferMissing));
@@ -133,16 +161,41 @@ impl MatchingService {
         let Some(MatchMessage { at, body: MatchBody::Offer { tags, .. }, .. }) = self.open(&handle)? else {
             return Ok(Some(HolderOutcome::OfferMissing));
         };
-        if elements.len() != asked.size || !elements.iter().skip(question.values.len()).all(oprf::is_valid) {
+
+        // The answer must cover the whole query. The padding is checked here, and the real elements below.
+        let mut padding = elements.iter().skip(question.values.len());
+        if elements.len() != query.size || !padding.all(oprf::is_valid) {
             return Ok(Some(HolderOutcome::Invalid));
         }
+
         let mut matches = Vec::new();
         for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
             let Some(tag) = answered_tag(&Blind::of_seed(&seed, position), &value.key, element) else {
                 return Ok(Some(HolderOutcome::Invalid));
             };
-            matches.extend(tags.binary_search(&tag).is_ok().then_some(position));
+            if tags.binary_search(&tag).is_ok() {
+                matches.push(position);
+            }
         }
+
         Ok(Some(HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches }))
     }
+}
+
+/// Validates and normalises the values and the reason of a query.
+fn parse_question(form: &MatchQueryForm) -> Result<QueryPlaintext, ServiceError> {
+    let question = QueryPlaintext { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
+    if question.values.is_empty() {
+        return Err(ServiceError::usage("the query contains no values").hint("give one value on each line"));
+    }
+    if question.reason.chars().count() > REASON_CHARS_MAX {
+        return Err(ServiceError::usage(format!("the reason must have at most {REASON_CHARS_MAX} characters")));
+    }
+    Ok(question)
+}
+
+/// Blinds the values, padded to `size` with empty ones: with a fresh blinding factor, those look as random as real ones.
+fn blind_values(question: &QueryPlaintext, seed: &[u8; 32], size: usize) -> Vec<EncodedGroupElement> {
+    let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
+    (0..size).map(|position| blinded(&Blind::of_seed(seed, position), key(position))).collect()
 }

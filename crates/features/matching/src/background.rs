@@ -57,8 +57,14 @@ impl Connector for MatchingTask {
 
 impl HubFeature for MatchingService {
     fn targets(&self) -> Vec<TargetStatus> {
-        let offer = self.config.is_some().then(|| self.offer_health.status());
-        offer.into_iter().chain(self.takes_part(&self.hub.id()).then(|| self.message_health.status())).collect()
+        let mut targets = Vec::new();
+        if self.config.is_some() {
+            targets.push(self.offer_health.status());
+        }
+        if self.takes_part(&self.hub.id()) {
+            targets.push(self.message_health.status());
+        }
+        targets
     }
 
     fn pages(self: Arc<Self>) -> Router {
@@ -94,14 +100,15 @@ impl GatewayData for MatchingService {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        for asked in self.records.all::<SentQuery>("")? {
-            let Some(question) = self.question(&asked)? else { continue };
-            let has_it = needle.is_in(&question.reason) || question.values.iter().any(|it| needle.is_in(&it.text));
+        for query in self.records.all::<SentQuery>("")? {
+            let Some(question) = self.question(&query)? else { continue };
+            let contains_needle =
+                needle.is_in(&question.reason) || question.values.iter().any(|value| needle.is_in(&value.text));
             let kind = "match query".to_owned();
-            let item = SubjectDataItem { kind, id: asked.id.clone(), object: None, keeps_rest: false };
-            if has_it && visit(item)? {
+            let item = SubjectDataItem { kind, id: query.id.clone(), object: None, keeps_rest: false };
+            if contains_needle && visit(item)? {
                 let _asking = self.asking.lock();
-                self.forget(&asked)?;
+                self.forget(&query)?;
             }
         }
         Ok(())
@@ -125,28 +132,39 @@ impl MatchingService {
         }
     }
 
-    /// Processes new messages. Postponed messages are retried if `retries` is set or any new message has arrived.
-    pub(crate) fn process_messages(&self, inbox: &mut Inbox, retries: bool) -> Result<(), ServiceError> {
+    /// Processes new messages. Postponed messages are retried if `retry_postponed` is set or any new message has arrived.
+    pub(crate) fn process_messages(&self, inbox: &mut Inbox, retry_postponed: bool) -> Result<(), ServiceError> {
         let now = self.now();
         if inbox.swept.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
             self.sweep(now)?;
             inbox.swept = Some(now);
         }
+
+        // Without a cursor, all messages are listed again once this hub takes part.
         if !self.takes_part(&self.hub.id()) {
             inbox.cursor = None;
             return Ok(());
         }
-        if !self.note_arrivals(inbox)? && !retries {
+        let has_new_messages = self.note_arrivals(inbox)?;
+        if !has_new_messages && !retry_postponed {
             return Ok(());
         }
+
+        // A message stays in the inbox until it is finished. One that fails does not hold up the others.
         let mut problem = None;
         inbox.waiting.retain(|id| {
-            self.stop.is_cancelled()
-                || !self.take_message(id).unwrap_or_else(|error| {
+            if self.stop.is_cancelled() {
+                return true;
+            }
+            match self.take_message(id) {
+                Ok(is_finished) => !is_finished,
+                Err(error) => {
                     problem = Some(error.problem());
-                    false
-                })
+                    true
+                }
+            }
         });
+
         self.message_health.set_problem(problem);
         self.message_health.set_backlog(inbox.waiting.len() as u64);
         Ok(())
@@ -162,6 +180,7 @@ impl MatchingService {
             inbox.cursor = Some(head);
             return Ok(true);
         };
+
         let mut has_any = false;
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
             let page = page?;
@@ -185,12 +204,14 @@ impl MatchingService {
 
     fn sweep(&self, now: u64) -> Result<(), ServiceError> {
         self.secrets.destroy_expired(now)?;
+
         let _asking = self.asking.lock();
         let is_old = |at: u64| at.saturating_add(KEPT_S) <= now;
-        let asked: Vec<SentQuery> = self.records.all("")?;
+        let sent: Vec<SentQuery> = self.records.all("")?;
         let received: Vec<ReceivedQueryRecord> = self.records.all("")?;
         let usage: Vec<QuotaUsage> = self.records.all("")?;
-        let mut changes = Vec::from_iter(asked.iter().filter(|query| is_old(query.at)).map(removed));
+
+        let mut changes = Vec::from_iter(sent.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(received.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(DAY_S))).map(removed));
         self.records.apply(changes)

@@ -53,7 +53,8 @@ pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
 
 async fn list(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
     let limit = query.limit.unwrap_or(LIMIT);
-    let overview = matching.blocking(move |it| it.overview(&it.reader(AlertAuthor::operator().principal()), limit));
+    let overview =
+        matching.blocking(move |service| service.overview(&service.reader(AlertAuthor::operator().principal()), limit));
     Ok(Json(overview.await?))
 }
 

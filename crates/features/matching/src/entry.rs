@@ -18,8 +18,11 @@ pub(crate) fn untyped(text: &str) -> Observable {
 
 /// Returns every plausible reading of a line. Ambiguous input is queried both ways, since an extra value only costs quota.
 pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, InexactValue> {
+    // Strip a trailing comment.
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = cells(line);
+
+    // Only exact values can be matched, so ranges, wildcards and networks are refused.
     let mut indicators = Vec::new();
     let mut texts = Vec::new();
     for cell in &cells {
@@ -36,11 +39,23 @@ pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, InexactValue> {
     if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
         return Err(InexactValue::Network);
     }
+
     // If one cell is an indicator, assume that the text cells are its type, date or comment.
     let is_row = cells.len() > 1 && !indicators.is_empty();
+    let mut values = indicators;
+
     // The whole line may be one URL or text that contains separators.
-    let whole = (cells.len() > 1).then(|| untyped(line)).filter(|it| !is_row || matches!(it, Observable::Url(_)));
-    Ok(indicators.into_iter().chain(whole).chain(texts.into_iter().filter(|_| !is_row)).collect())
+    if cells.len() > 1 {
+        let whole_line = untyped(line);
+        if !is_row || matches!(whole_line, Observable::Url(_)) {
+            values.push(whole_line);
+        }
+    }
+
+    if !is_row {
+        values.extend(texts);
+    }
+    Ok(values)
 }
 
 /// The cells that are not empty, without the quotation marks around them.

@@ -40,11 +40,11 @@ impl MatchingService {
         .await
     }
 
-    /// Rebuilds the offer if it is due or `is_wanted` is set, and returns the current offer. On failure the old key is still
+    /// Rebuilds the offer if it is due or `is_forced` is set, and returns the current offer. On failure the old key is still
     /// destroyed, because its offer may contain a value that must no longer match.
-    pub(crate) fn maintain_offer(&self, is_wanted: bool) -> Result<Option<OfferRecord>, ServiceError> {
+    pub(crate) fn maintain_offer(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
         let mut candidates = self.offering.lock();
-        let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_wanted));
+        let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_forced));
         if matches!(offered, Some(Ok(_))) {
             self.tended.store(self.now(), Ordering::Relaxed);
         } else if let Some(old) = self.records.get::<OfferRecord>("")? {
@@ -95,10 +95,10 @@ impl MatchingService {
         &self,
         config: &MatchingConfig,
         candidates: &mut MatchableCandidates,
-        is_wanted: bool,
+        is_forced: bool,
     ) -> Result<OfferRecord, ServiceError> {
         let recipients = self.offer_recipients()?;
-        if !is_wanted
+        if !is_forced
             && let Some((offered, _)) = self.current_offer()?
             && offered.recipients == texts(&recipients)
             && (offered.per_day, offered.needs_approval) == (config.per_day, self.needs_approval())
@@ -110,27 +110,31 @@ impl MatchingService {
         self.replace(config, candidates, recipients)
     }
 
+    /// Whether the offer must be rebuilt, because it is a day old or its source objects have changed.
     fn is_outdated(
         &self,
         config: &MatchingConfig,
         candidates: &mut MatchableCandidates,
-        offered: &OfferRecord,
+        offer: &OfferRecord,
     ) -> Result<bool, ServiceError> {
         let now = self.now();
-        let age = self.now().abs_diff(offered.at);
+        let age = self.now().abs_diff(offer.at);
         if age >= DAY_S - SURVEY_EVERY_S {
             return Ok(true);
         }
+
+        // Comparing with the stored objects takes a scan, so it is done only every few minutes.
         if age < SURVEY_EVERY_S || candidates.scanned.is_some_and(|scanned| now.abs_diff(scanned) < SURVEY_EVERY_S) {
             return Ok(false);
         }
+
         let sources = self.sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
-        let id = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;
-        let has_changed =
-            self.basis(&sources, offered.newest) != offered.basis || self.messages().current(&id)?.is_none();
-        let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offered.newest);
+        let id = ObjectUuid::parse_hyphenated(&offer.id).map_err(ServiceError::internal)?;
+        let has_changed = self.basis(&sources, offer.newest) != offer.basis || self.messages().current(&id)?.is_none();
+        let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offer.newest);
+
         // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full offer a day.
-        let pause = DAY_S * offered.size as u64 / TAGS_MAX as u64;
+        let pause = DAY_S * offer.size as u64 / TAGS_MAX as u64;
         Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
     }
 
@@ -146,22 +150,29 @@ impl MatchingService {
         let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.basis(&sources, newest);
+
         let OfferTags { tags, held_back, is_cut } =
             self.tags((&reader, &sources), &OprfKey::of_seed(&seed), &recipients, TAGS_MAX)?;
-        let id = new_id();
+
+        // Random padding hides the exact number of values.
         let values = tags.len();
         let tags = padded(tags)?;
         let size = tags.len();
+
+        let id = new_id();
         let per_day = config.per_day;
         let needs_approval = self.needs_approval();
         let outgoing = self.plan(id, MatchBody::Offer { per_day, needs_approval, tags }, recipients)?;
         let at = self.now();
         let recipients = texts(&outgoing.recipients()?);
+
         // Destroy the old key first, so that a crash cannot orphan it.
         let old = self.records.get::<OfferRecord>("")?;
         self.secrets.destroy(old.map(|old| old.key).as_slice())?;
         let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;
-        let mut offered = OfferRecord {
+
+        // The record is stored before the offer is sent, so that every sent offer has a key.
+        let mut record = OfferRecord {
             id: id.hyphenated(),
             at,
             key,
@@ -176,14 +187,15 @@ impl MatchingService {
             held_back,
             is_cut,
         };
-        self.records.put(&offered)?;
+        self.records.put(&record)?;
         self.release(outgoing)?;
-        offered.is_sent = true;
-        self.records.put(&offered)?;
-        tracing::info!(offer = offered.id, size, "sent a new offer for private matching");
+        record.is_sent = true;
+        self.records.put(&record)?;
+        tracing::info!(offer = record.id, size, "sent a new offer for private matching");
+
         // Queries may be waiting for this offer.
         self.message_health.wake();
-        Ok(offered)
+        Ok(record)
     }
 }
 

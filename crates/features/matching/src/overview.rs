@@ -21,9 +21,11 @@ impl MatchingService {
         let peer = |id: String| PeerOffer { hub: self.name_of(&id), offer: offers.get(&id).copied() };
         let mut hubs = Vec::from_iter(others.iter().map(|hub| peer(hub.to_string())));
         hubs.sort_by(|one, other| one.hub.cmp(&other.hub));
+
         let mut received: Vec<ReceivedQueryRecord> = self.records.all("")?;
         let now = self.now();
         received.sort_by_key(|query| Reverse((query.awaits_approval(now), query.at)));
+
         Ok(MatchingOverview {
             takes_part: self.takes_part(&self.hub.id()),
             offers: self.config.is_some(),
@@ -44,13 +46,15 @@ impl MatchingService {
 
     fn queries(&self, limit: usize) -> Result<Vec<QuerySummary>, ServiceError> {
         let mut all: Vec<SentQuery> = self.records.all("")?;
-        all.sort_by_key(|asked| Reverse((asked.at, asked.question)));
+        all.sort_by_key(|query| Reverse((query.at, query.question)));
+
         let mut summaries = Vec::new();
-        for asked in all.into_iter().take(limit) {
-            let (Some(question), verdict) = (self.question(&asked)?, verdict_of_all(&asked)) else { continue };
+        for query in all.into_iter().take(limit) {
+            let Some(question) = self.question(&query)? else { continue };
+            let verdict = verdict_of_all(&query);
             let values = question.values.len();
             let reason = question.reason;
-            summaries.push(QuerySummary { id: asked.id, at: asked.at, by: asked.by, reason, values, verdict });
+            summaries.push(QuerySummary { id: query.id, at: query.at, by: query.by, reason, values, verdict });
         }
         Ok(summaries)
     }

@@ -183,8 +183,8 @@ impl MatchRecordStore {
         self.0.get(&format!("{}{name}", R::PREFIX))?.as_deref().map(decode).transpose()
     }
 
-    pub(crate) fn all<R: Record>(&self, beginning: &str) -> Result<Vec<R>, ServiceError> {
-        let rows = self.0.range(&format!("{}{beginning}", R::PREFIX), "", usize::MAX)?;
+    pub(crate) fn all<R: Record>(&self, prefix: &str) -> Result<Vec<R>, ServiceError> {
+        let rows = self.0.range(&format!("{}{prefix}", R::PREFIX), "", usize::MAX)?;
         rows.iter().map(|(_, row)| decode(row)).collect()
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_alerts::HubName;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query};
 use cresset_hub::error::ServiceError;
 use cresset_interop::matching::{LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason};
@@ -12,7 +13,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::records::{HolderOutcome, QueryPlaintext, SentQuery};
 use crate::service::{MatchingService, is_of_kind};
-use crate::values::QueriedValue;
 use crate::views::{HolderState, HolderView, OfferMetadata, QueryView, RevealedValue, ValueView, Verdict};
 
 const WAIT_S_MAX: u64 = 300;
@@ -35,8 +35,8 @@ impl MatchingService {
             }
         }
         self.blocking(move |matching| {
-            let asked = matching.asked(&id)?;
-            matching.query_view(&asked, matching.question(&asked)?.ok_or_else(no_query)?)
+            let query = matching.asked(&id)?;
+            matching.query_view(&query, matching.question(&query)?.ok_or_else(no_query)?)
         })
         .await
     }
@@ -52,67 +52,91 @@ impl MatchingService {
         if hubs.is_empty() {
             return Ok(offers);
         }
+
         let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
-        let order = |handle: &ObjectHandle| (handle.stored, handle.object.index);
+        let recency = |handle: &ObjectHandle| (handle.stored, handle.object.index);
         for handle in reader.scan(&Query { origins: hubs, ..Query::default() }) {
             let handle = handle?;
-            if is_of_kind(&handle, "offer") && newest.get(&handle.origin).is_none_or(|it| order(it) < order(&handle)) {
+            if is_of_kind(&handle, "offer")
+                && newest.get(&handle.origin).is_none_or(|known| recency(known) < recency(&handle))
+            {
                 newest.insert(handle.origin, handle);
             }
         }
+
         for (hub, handle) in newest {
             offers.extend(reader.derive(&handle, terms)?.map(|terms| (hub.to_string(), *terms)));
         }
         Ok(offers)
     }
 
-    fn is_awaited(&self, asked: &SentQuery) -> bool {
-        self.now() < asked.at.saturating_add(LIFETIME_S) && asked.holders.iter().any(|(_, outcome)| outcome.is_open())
+    fn is_awaited(&self, query: &SentQuery) -> bool {
+        self.now() < query.at.saturating_add(LIFETIME_S) && query.holders.iter().any(|(_, outcome)| outcome.is_open())
     }
 
-    fn query_view(&self, asked: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
-        let is_awaited = self.is_awaited(asked);
-        let waiting = asked.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == HolderOutcome::Waiting);
+    /// Combines a stored query with its plaintext, and gives the results by value and by hub.
+    fn query_view(&self, query: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
+        // The offer of a hub that has not answered says whether a person there must approve the query.
+        let is_awaited = self.is_awaited(query);
+        let waiting = query.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == HolderOutcome::Waiting);
         let offers = self.offers_of(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
-        let mut holders = Vec::from_iter(asked.holders.iter().map(|(id, outcome)| (self.name_of(id), id, outcome)));
-        holders.sort_by(|one, other| one.0.cmp(&other.0));
-        let value_view = |(position, value): (usize, &QueriedValue)| {
-            let having = holders.iter().filter(|(_, _, outcome)| matches_of(outcome).binary_search(&position).is_ok());
-            let hubs = Vec::from_iter(having.map(|(name, _, _)| name.clone()));
-            let kind = value.kind.clone();
-            let verdict = verdict(asked, !hubs.is_empty());
-            let value = value.text.clone();
-            ValueView { value, kind, verdict, hubs }
-        };
-        let values: Vec<ValueView> = question.values.iter().enumerate().map(value_view).collect();
-        let revealed = asked.reveals.iter().filter_map(|reveal| {
-            let value = values.get(reveal.value)?.value.clone();
-            let to = self.name_of(&reveal.hub);
-            Some(RevealedValue { value, to, object: reveal.object.clone(), request: reveal.request.clone() })
-        });
-        let revealed = revealed.collect();
-        let hubs = holders.into_iter().map(|(hub, id, outcome)| {
-            let offer = offers.get(id);
-            let (state, detail) = state(outcome, is_awaited, offer);
-            let (cause, offer_at) = match outcome {
-                HolderOutcome::Answered { offer_at, .. } => (None, Some(*offer_at)),
-                HolderOutcome::Refused(cause) => (Some(cause.clone()), None),
-                _ => (None, offer.map(|offer| offer.at)),
-            };
-            HolderView { hub, state, matches: matches_of(outcome).len(), cause, detail, offer_at }
-        });
+
+        let mut holders = Vec::from_iter(query.holders.iter().map(|(id, outcome)| (self.name_of(id), id, outcome)));
+        holders.sort_by(|(name, ..), (other_name, ..)| name.cmp(other_name));
+
+        // Outcomes and reveals refer to a value by its position in the query.
+        let mut values = Vec::new();
+        for (position, value) in question.values.into_iter().enumerate() {
+            let mut matching_hubs = Vec::new();
+            for (name, _, outcome) in &holders {
+                if matches_of(outcome).binary_search(&position).is_ok() {
+                    matching_hubs.push(name.clone());
+                }
+            }
+            let verdict = verdict(query, !matching_hubs.is_empty());
+            values.push(ValueView { value: value.text, kind: value.kind, verdict, hubs: matching_hubs });
+        }
+
+        let mut revealed = Vec::new();
+        for reveal in &query.reveals {
+            let Some(view) = values.get(reveal.value) else { continue };
+            revealed.push(RevealedValue {
+                value: view.value.clone(),
+                to: self.name_of(&reveal.hub),
+                object: reveal.object.clone(),
+                request: reveal.request.clone(),
+            });
+        }
+
+        let hubs =
+            holders.into_iter().map(|(name, id, outcome)| build_holder_view(name, outcome, is_awaited, offers.get(id)));
         Ok(QueryView {
-            id: asked.id.clone(),
-            at: asked.at,
-            by: asked.by.clone(),
+            id: query.id.clone(),
+            at: query.at,
+            by: query.by.clone(),
             reason: question.reason,
-            size: asked.size,
-            verdict: verdict_of_all(asked),
+            size: query.size,
+            verdict: verdict_of_all(query),
             values,
             hubs: hubs.collect(),
             revealed,
         })
     }
+}
+
+fn build_holder_view(
+    hub: HubName,
+    outcome: &HolderOutcome,
+    is_awaited: bool,
+    offer: Option<&OfferMetadata>,
+) -> HolderView {
+    let (state, detail) = state(outcome, is_awaited, offer);
+    let (cause, offer_at) = match outcome {
+        HolderOutcome::Answered { offer_at, .. } => (None, Some(*offer_at)),
+        HolderOutcome::Refused(cause) => (Some(cause.clone()), None),
+        _ => (None, offer.map(|offer| offer.at)),
+    };
+    HolderView { hub, state, matches: matches_of(outcome).len(), cause, detail, offer_at }
 }
 
 pub(crate) fn no_query() -> ServiceError {
@@ -128,25 +152,28 @@ pub(crate) fn matches_of(outcome: &HolderOutcome) -> &[usize] {
     }
 }
 
-pub(crate) fn verdict_of_all(asked: &SentQuery) -> Verdict {
-    verdict(asked, asked.holders.iter().any(|(_, outcome)| !matches_of(outcome).is_empty()))
+pub(crate) fn verdict_of_all(query: &SentQuery) -> Verdict {
+    verdict(query, query.holders.iter().any(|(_, outcome)| !matches_of(outcome).is_empty()))
 }
 
-fn verdict(asked: &SentQuery, has_match: bool) -> Verdict {
+fn verdict(query: &SentQuery, has_match: bool) -> Verdict {
     if has_match {
         Verdict::Match
-    } else if asked.holders.iter().all(|(_, outcome)| matches!(outcome, HolderOutcome::Answered { .. })) {
+    } else if query.holders.iter().all(|(_, outcome)| matches!(outcome, HolderOutcome::Answered { .. })) {
         Verdict::NoMatch
     } else {
         Verdict::Unknown
     }
 }
 
+/// Returns the state to show for one queried hub and, if it gave no result, why. `is_awaited` is whether replies
+/// can still arrive.
 fn state(outcome: &HolderOutcome, is_awaited: bool, offer: Option<&OfferMetadata>) -> (HolderState, Option<String>) {
     let (state, detail) = match outcome {
         HolderOutcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
         HolderOutcome::Answered { .. } => return (HolderState::Match, None),
         HolderOutcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("not queried: {reason}"))),
+
         HolderOutcome::Waiting if !is_awaited => (HolderState::Unknown, "it did not answer within two days"),
         HolderOutcome::Waiting => match offer {
             Some(offer) if offer.needs_approval => (HolderState::Waiting, "it requires manual approval of each query"),
@@ -159,9 +186,11 @@ fn state(outcome: &HolderOutcome, is_awaited: bool, offer: Option<&OfferMetadata
         HolderOutcome::OfferMissing => {
             (HolderState::Unknown, "its answer refers to an offer that this hub does not have")
         }
+
         HolderOutcome::Invalid => (HolderState::Unknown, "its answer is invalid"),
         HolderOutcome::Refused(cause) => (HolderState::Refused, refusal(MatchRejectionReason::from_name(cause))),
     };
+
     (state, Some(detail.to_owned()))
 }
 

@@ -13,7 +13,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use serde_json::json;
 
 use crate::entry::untyped;
-use crate::records::RevealRecord;
+use crate::records::{QueryPlaintext, RevealRecord, SentQuery};
 use crate::results::{matches_of, no_query};
 use crate::service::{MatchingService, new_id};
 use crate::views::{LocalMatches, OwnObject, RevealForm, RevealedValue};
@@ -31,12 +31,18 @@ impl MatchingService {
         id: ObjectUuid,
         form: RevealForm,
     ) -> Result<RevealedValue, ServiceError> {
-        let text = Some(form.text.trim()).filter(|text| !text.is_empty()).unwrap_or(DEFAULT_TEXT).to_owned();
+        let text = match form.text.trim() {
+            "" => DEFAULT_TEXT.to_owned(),
+            text => text.to_owned(),
+        };
         if text.chars().count() > TEXT_CHARS_MAX {
             return Err(ServiceError::usage(format!("the text has more than {TEXT_CHARS_MAX} characters")));
         }
+
         let author = by.clone();
         let revealed = self.blocking(move |matching| matching.publish_value(&author, &id, &form)).await?;
+
+        // The question is a separate message that refers to the published object.
         let kind = MessageKind::Request.name().to_owned();
         let about = revealed.object.clone();
         let sent = self.alerts.send_message(by, MessageForm { kind, about, text, ..MessageForm::default() }).await;
@@ -44,18 +50,26 @@ impl MatchingService {
             ServiceError::from(error)
                 .hint("the value was sent, but your question was not; fix the error and reveal the value again")
         })?;
+
         self.blocking(move |matching| {
-            let _asking = matching.asking.lock();
-            let mut asked = matching.asked(&id)?;
-            for reveal in asked.reveals.iter_mut().filter(|reveal| reveal.object == revealed.object) {
-                reveal.request = Some(request.id.clone());
-            }
-            matching.records.put(&asked)?;
+            matching.record_request(&id, &revealed.object, &request.id)?;
             Ok(RevealedValue { request: Some(request.id), ..revealed })
         })
         .await
     }
 
+    /// Stores with the query `id` that `request` is the latest question about the revealed `object`.
+    fn record_request(&self, id: &ObjectUuid, object: &str, request: &str) -> Result<(), ServiceError> {
+        let _asking = self.asking.lock();
+        let mut query = self.asked(id)?;
+        for reveal in query.reveals.iter_mut().filter(|reveal| reveal.object == object) {
+            reveal.request = Some(request.to_owned());
+        }
+        self.records.put(&query)
+    }
+
+    /// Publishes one value of the query `id` to a hub at which it matched, unless that hub has already been sent
+    /// it.
     fn publish_value(
         &self,
         by: &AlertAuthor,
@@ -63,69 +77,87 @@ impl MatchingService {
         form: &RevealForm,
     ) -> Result<RevealedValue, ServiceError> {
         let _asking = self.asking.lock();
-        let mut asked = self.asked(id)?;
+        let mut query = self.asked(id)?;
         let hub = self.find_hub(&form.to)?;
-        let question = self.question(&asked)?.ok_or_else(no_query)?;
-        let observable = untyped(form.value.trim());
-        let key = observable.key();
         let holder = hub.to_string();
-        let has = |position: &usize| {
-            asked.holders.iter().any(|(id, outcome)| *id == holder && matches_of(outcome).contains(position))
-        };
+        let question = self.question(&query)?.ok_or_else(no_query)?;
+        let observable = untyped(form.value.trim());
+
         // A typo must not reveal a value to a hub that does not already have it.
-        let position = question.values.iter().position(|value| value.key == key).filter(has).ok_or_else(|| {
-            ServiceError::usage("this query did not find that value at that hub")
-                .hint("`cresset match show` lists the matches; use `cresset publish --to` to share other values")
-        })?;
-        let reader = self.reader(by.principal());
-        let revealed = |object: String| RevealedValue {
-            value: observable.to_string(),
-            to: self.name_of(&holder),
-            object,
-            request: None,
+        let Some(position) = find_match(&query, &question, &observable.key(), &holder) else {
+            return Err(ServiceError::usage("this query did not find that value at that hub")
+                .hint("`cresset match show` lists the matches; use `cresset publish --to` to share other values"));
         };
-        let is_it = |reveal: &RevealRecord| reveal.value == position && reveal.hub == holder;
-        if let Some(before) = asked.reveals.iter().find(|reveal| is_it(reveal))
-            && let Ok(object) = ObjectUuid::parse_hyphenated(&before.object)
+
+        // Reuse the object of an earlier reveal while it is still live.
+        let reader = self.reader(by.principal());
+        let is_same_reveal = |reveal: &RevealRecord| reveal.value == position && reveal.hub == holder;
+        if let Some(previous) = query.reveals.iter().find(|reveal| is_same_reveal(reveal))
+            && let Ok(object) = ObjectUuid::parse_hyphenated(&previous.object)
             && reader.current(&object)?.is_some()
         {
-            return Ok(revealed(before.object.clone()));
+            return Ok(self.describe_reveal(&observable, &holder, previous.object.clone()));
         }
+
         self.check_ready()?;
         let object = new_id();
-        let outgoing = self.plan_document(MISP_MEDIA_TYPE, &event(&object, &observable, self.now()), hub)?;
+        let document = event(&object, &observable, self.now());
+        let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;
+        // Fails if policy withholds the object from the hub.
         outgoing.recipients()?;
-        asked.reveals.retain(|reveal| !is_it(reveal));
         self.release(outgoing)?;
+
+        query.reveals.retain(|reveal| !is_same_reveal(reveal));
         let record = RevealRecord { value: position, hub: holder.clone(), object: object.hyphenated(), request: None };
-        asked.reveals.push(record);
-        self.records.put(&asked)?;
+        query.reveals.push(record);
+        self.records.put(&query)?;
         reader.record(AccessAction::Published, &object)?;
-        Ok(revealed(object.hyphenated()))
+
+        Ok(self.describe_reveal(&observable, &holder, object.hyphenated()))
+    }
+
+    fn describe_reveal(&self, value: &Observable, holder: &str, object: String) -> RevealedValue {
+        RevealedValue { value: value.to_string(), to: self.name_of(holder), object, request: None }
     }
 }
 
-/// If `about` is an object with which another hub revealed a value, returns the objects of hub `me` that contain the value.
+/// Returns the position in the query of the value with this key, if it matched at the hub `holder`.
+fn find_match(query: &SentQuery, question: &QueryPlaintext, key: &str, holder: &str) -> Option<usize> {
+    let position = question.values.iter().position(|value| value.key == key)?;
+    let has_matched = query.holders.iter().any(|(id, outcome)| id == holder && matches_of(outcome).contains(&position));
+    has_matched.then_some(position)
+}
+
+/// If `about` is an object with which another hub revealed a value, returns the objects of hub `own_hub` that contain the value.
 pub fn holding(
     access: &AccessService,
-    me: HubId,
+    own_hub: HubId,
     reader: &Reader<'_>,
     about: &ObjectUuid,
 ) -> Result<Option<LocalMatches>, ServiceError> {
     let reader = reader.for_related_objects().unmarked();
-    let handle = reader.current(about)?.filter(|handle| handle.origin != me && handle.has_purpose(REVEAL_PURPOSE));
-    let Some(opened) = handle.map(|handle| reader.open(&handle)).transpose()?.flatten() else { return Ok(None) };
+    let Some(handle) = reader.current(about)? else { return Ok(None) };
+    if handle.origin == own_hub || !handle.has_purpose(REVEAL_PURPOSE) {
+        return Ok(None);
+    }
+
+    // The revealed value is the object's first indicator.
+    let Some(opened) = reader.open(&handle)? else { return Ok(None) };
     let schema = access.formats().schema(&opened.view().share().media_type);
     let Some(value) = indicators(schema, opened.view()).next().map(|indicator| indicator.value) else {
         return Ok(None);
     };
-    let query = Query { origins: vec![me], terms: vec![vec![SearchTerm::Exact(value.clone())]], ..Query::default() };
+
+    // List one object beyond the limit, to learn whether there are more.
+    let query =
+        Query { origins: vec![own_hub], terms: vec![vec![SearchTerm::Exact(value.clone())]], ..Query::default() };
     let mut objects = Vec::new();
     for listed in reader.list(&query).take(OBJECTS_MAX + 1) {
         let listed = listed?;
         let title = reader.describe(&listed.handle, &listed.grant)?.title.unwrap_or_default().to_owned();
         objects.push(OwnObject { uuid: listed.handle.object.uuid.hyphenated(), title });
     }
+
     let more = objects.len() > OBJECTS_MAX;
     objects.truncate(OBJECTS_MAX);
     Ok(Some(LocalMatches { value, objects, more }))

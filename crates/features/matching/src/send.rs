@@ -15,7 +15,7 @@ use crate::service::MatchingService;
 /// An object that policy has evaluated, ready for release.
 pub(crate) struct OutgoingMatchObject {
     planned: PlannedPublish,
-    order: PublishParameters,
+    parameters: PublishParameters,
 }
 
 impl MatchingService {
@@ -29,10 +29,10 @@ impl MatchingService {
         let document = MatchMessage::new(id, self.hub.now(), body).to_json();
         let parsed = MatchFormat.parse_one(&document).map_err(ServiceError::internal)?;
         drop(document);
-        let order = order(MATCH_MEDIA_TYPE, to);
-        let planned = plan_as_marked(&self.publisher, parsed, &order)?.pop();
+        let parameters = build_parameters(MATCH_MEDIA_TYPE, to);
+        let planned = plan_as_marked(&self.publisher, parsed, &parameters)?.pop();
         let planned = planned.ok_or_else(|| ServiceError::internal("no release plan for the message"))?;
-        Ok(OutgoingMatchObject { planned, order })
+        Ok(OutgoingMatchObject { planned, parameters })
     }
 
     /// Evaluates policy for an ordinary document, including the usual content checks.
@@ -42,12 +42,12 @@ impl MatchingService {
         document: &[u8],
         to: HubId,
     ) -> Result<OutgoingMatchObject, ServiceError> {
-        let order = order(media_type, [to].into());
-        Ok(OutgoingMatchObject { planned: self.publisher.plan_above(document, None, &order)?, order })
+        let parameters = build_parameters(media_type, [to].into());
+        Ok(OutgoingMatchObject { planned: self.publisher.plan_above(document, None, &parameters)?, parameters })
     }
 
     pub(crate) fn release(&self, outgoing: OutgoingMatchObject) -> Result<(), ServiceError> {
-        self.publisher.release_now(outgoing.planned, &outgoing.order)
+        self.publisher.release_now(outgoing.planned, &outgoing.parameters)
     }
 
     /// Fails if the hub cannot publish, for example during an emergency stop.
@@ -69,14 +69,17 @@ impl OutgoingMatchObject {
         let Some(of_hub) = plan.hubs.iter().find(|planned| planned.hub == *hub) else {
             return Some("it is not in the roster".to_owned());
         };
+        if of_hub.view.is_some() && of_hub.held.is_empty() {
+            return None;
+        }
+
         let rule = of_hub.held.iter().flat_map(|unit| unit.rules.iter()).next();
-        let reason = rule.map_or_else(|| "no rule permits it".to_owned(), |rule| rule.words.clone());
-        (of_hub.view.is_none() || !of_hub.held.is_empty()).then_some(reason)
+        Some(rule.map_or_else(|| "no rule permits it".to_owned(), |rule| rule.words.clone()))
     }
 
     /// Returns the hubs that may receive the object, or an error with the policy reason if there are none.
     pub(crate) fn recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
-        let addressed = &self.order.addressing.to;
+        let addressed = &self.parameters.addressing.to;
         let recipients = BTreeSet::from_iter(addressed.iter().copied().filter(|hub| self.withheld_from(hub).is_none()));
         if !recipients.is_empty() {
             return Ok(recipients);
@@ -90,7 +93,7 @@ impl OutgoingMatchObject {
     }
 }
 
-fn order(media_type: &str, to: BTreeSet<HubId>) -> PublishParameters {
+fn build_parameters(media_type: &str, to: BTreeSet<HubId>) -> PublishParameters {
     let addressing = Addressing { to, only: true, ..Addressing::default() };
     PublishParameters { addressing, media_type: Some(media_type.to_owned()), ..PublishParameters::default() }
 }

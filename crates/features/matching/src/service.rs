@@ -78,6 +78,7 @@ impl MatchingService {
         let storage = &context.storage;
         let offer_schedule = ConnectorSchedule::every(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
         let message_schedule = ConnectorSchedule::every(MESSAGES_EVERY_S);
+
         Self {
             hub: hub.clone(),
             access: context.access.clone(),

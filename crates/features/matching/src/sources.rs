@@ -48,6 +48,7 @@ impl MatchingService {
         let Some(setting) = setting else {
             return Ok(reader(internal_principal("matching", Client::ORGANISATION)));
         };
+
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
         let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };
         let account = pin.resolve(&self.accounts.snapshot(), setting);
@@ -55,6 +56,7 @@ impl MatchingService {
         if pinned.is_none() {
             self.pins.apply([(setting.to_owned(), pin.id.map(String::into_bytes))])?;
         }
+
         if !account.is_enabled() {
             return Err(ServiceError::usage(format!("the account `{setting}` is disabled"))
                 .hint("`cresset account enable` enables it"));
@@ -66,36 +68,61 @@ impl MatchingService {
     pub(crate) fn sources(
         &self,
         reader: &Reader<'_>,
-        known: &mut MatchableCandidates,
+        candidates: &mut MatchableCandidates,
     ) -> Result<Vec<OfferSource>, ServiceError> {
-        let me = self.hub.id();
-        let now = self.now();
-        // Skip sightings and messages: they inherit the matchable mark from the object they refer to, which may be another hub's.
-        let is_matchable = |handle: &ObjectHandle| {
-            handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
-        };
-        // Do a full scan once a day, in case the clock went back or a publish was very slow.
-        let today = known.scanned.filter(|scanned| scanned / DAY_S == now / DAY_S);
-        let since = today.map_or(0, |scanned| scanned.min(now).saturating_sub(SCAN_OVERLAP_S));
-        for handle in reader.scan(&Query { origins: vec![me], stored: since..=u64::MAX, ..Query::default() }) {
-            known.ids.extend(Some(handle?).filter(is_matchable).map(|handle| handle.object.uuid));
-        }
-        known.scanned = Some(now);
+        self.scan_for_candidates(reader, candidates)?;
+
         let mut sources = Vec::new();
-        for id in known.ids.clone() {
-            let Some(live) = self.access.live_version(&id)?.filter(|live| is_matchable(&live.handle)) else {
-                known.ids.remove(&id);
+        for id in candidates.ids.clone() {
+            let Some(live) = self.access.live_version(&id)?.filter(|live| self.is_matchable(&live.handle)) else {
+                candidates.ids.remove(&id);
                 continue;
             };
+
             // A victim notification contains victims' values, whatever its markings say.
             let grant = reader.visibility(&live.handle)?.grant();
-            let Some(grant) = grant.filter(|grant| grant.kind() != ObjectKind::VictimNotification) else { continue };
+            let Some(grant) = grant else { continue };
+            if grant.kind() == ObjectKind::VictimNotification {
+                continue;
+            }
+
+            // The digest shows later whether this object still contributes the same values.
             let numbers = [live.handle.object.version.0, grant.digest(), live.embargo_ends.map_or(0, |end| end.0)];
             let digest = sha256(&[&id.0, numbers.map(u64::to_be_bytes).as_flattened()]);
             sources.push(OfferSource { handle: live.handle, digest });
         }
+
         sources.sort_by_key(|source| Reverse((source.handle.stored, source.handle.object.index)));
         Ok(sources)
+    }
+
+    /// Adds the matchable objects that were stored since the last scan.
+    fn scan_for_candidates(
+        &self,
+        reader: &Reader<'_>,
+        candidates: &mut MatchableCandidates,
+    ) -> Result<(), ServiceError> {
+        // Do a full scan once a day, in case the clock went back or a publish was very slow.
+        let now = self.now();
+        let since = match candidates.scanned {
+            Some(last_scan) if last_scan / DAY_S == now / DAY_S => last_scan.min(now).saturating_sub(SCAN_OVERLAP_S),
+            _ => 0,
+        };
+
+        for handle in reader.scan(&Query { origins: vec![self.hub.id()], stored: since..=u64::MAX, ..Query::default() })
+        {
+            let handle = handle?;
+            if self.is_matchable(&handle) {
+                candidates.ids.insert(handle.object.uuid);
+            }
+        }
+        candidates.scanned = Some(now);
+        Ok(())
+    }
+
+    /// Excludes sightings and messages: they inherit the matchable mark from the object they refer to, which may be another hub's.
+    fn is_matchable(&self, handle: &ObjectHandle) -> bool {
+        handle.origin == self.hub.id() && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
     }
 
     /// A digest of the release rules and the sources stored up to `newest`. If it changes, the offer may contain a stale value.
@@ -115,45 +142,53 @@ impl MatchingService {
     ) -> Result<OfferTags, ServiceError> {
         let snapshot = self.hub.membership();
         let now = self.now();
-        let is_free = |marking: &Marking| may_offer(marking, now) && !excludes_any(marking, &snapshot, recipients);
-        let mut tagged = OfferTags::default();
+        let is_offerable = |marking: &Marking| may_offer(marking, now) && !excludes_any(marking, &snapshot, recipients);
+
+        let mut result = OfferTags::default();
         let mut seen = HashSet::<[u8; 12]>::new();
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
             let view = opened.view();
+
             // Skip objects imported from another consortium: this hub did not mark them as matchable itself.
             if view.share().origin_proof.is_some() {
                 continue;
             }
-            let schema = self.access.formats().schema(&view.share().media_type);
+
             // An object's top-level restrictions apply to each of its parts, whatever the parser reported.
             let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
-            let is_container_free = container.is_some_and(|unit| is_free(&unit.marking));
+            let is_container_offerable = container.is_some_and(|unit| is_offerable(&unit.marking));
+
+            let schema = self.access.formats().schema(&view.share().media_type);
+
             for unit in view.units().iter() {
-                let is_listed = schema.unit_role(&unit) == UnitRole::Indicator && !schema.is_deleted(&unit);
-                if !is_listed || !unit.marking.purposes.contains(MATCHABLE_PURPOSE) {
+                let is_live_indicator = schema.unit_role(&unit) == UnitRole::Indicator && !schema.is_deleted(&unit);
+                if !is_live_indicator || !unit.marking.purposes.contains(MATCHABLE_PURPOSE) {
                     continue;
                 }
-                if !is_container_free || !is_free(&unit.marking) {
-                    tagged.held_back += 1;
+                if !is_container_offerable || !is_offerable(&unit.marking) {
+                    result.held_back += 1;
                     continue;
                 }
                 if self.stop.is_cancelled() {
                     return Err(ServiceError::not_yet("the hub is stopping"));
                 }
+
                 for value in of_unit_in(schema, &unit).into_iter().filter_map(offered_key) {
                     // Deduplicate first: SHA-256 is 100 times cheaper than an OPRF evaluation, and many URLs share a host.
-                    if !seen.insert(sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default()) {
+                    let short_hash = sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default();
+                    if !seen.insert(short_hash) {
                         continue;
                     }
-                    if tagged.tags.len() == limit {
-                        return Ok(OfferTags { is_cut: true, ..tagged });
+                    if result.tags.len() == limit {
+                        return Ok(OfferTags { is_cut: true, ..result });
                     }
-                    tagged.tags.push(tag(key, &value));
+                    result.tags.push(tag(key, &value));
                 }
             }
         }
-        Ok(tagged)
+
+        Ok(result)
     }
 }
 

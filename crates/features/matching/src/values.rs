@@ -65,10 +65,12 @@ pub fn check_values(entries: &[String]) -> Result<(), ValueError> {
     read_values(entries).map(drop)
 }
 
-/// The distinct values of a list, in its order.
+/// Parses the entries of a query into its distinct values, in their order. An error gives the entry's position,
+/// never its text.
 pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, ValueError> {
     let mut values = Vec::new();
     let mut keys = BTreeSet::new();
+
     for (position, entry) in (1..).zip(entries.iter().map(|entry| entry.trim())) {
         if entry.is_empty() || entry.starts_with('#') {
             continue;
@@ -76,6 +78,8 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, Value
         if entry.len() > VALUE_BYTES_MAX {
             return Err(ValueError::TooLong(position));
         }
+
+        // One entry can hold several values, such as the cells of a spreadsheet row.
         let found = values_of(entry).map_err(|inexact| match inexact {
             InexactValue::Network => ValueError::Network(position),
             InexactValue::Wildcard => ValueError::Wildcard(position),
@@ -86,20 +90,22 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, Value
                 values.push(QueriedValue { text: observable.to_string(), kind: observable.kind().to_owned(), key });
             }
         }
+
         if values.len() > VALUES_MAX {
             return Err(ValueError::TooMany(position));
         }
     }
+
     Ok(values)
 }
 
 /// Returns the key under which another hub would query a stored value, or `None` if it cannot be queried.
-pub(crate) fn offered_key(held: Observable) -> Option<String> {
-    let asked = match held {
+pub(crate) fn offered_key(stored: Observable) -> Option<String> {
+    let observable = match stored {
         Observable::FileName(name) => untyped(&name),
         other => other,
     };
-    (!matches!(asked, Observable::Network(_))).then(|| asked.key())
+    (!matches!(observable, Observable::Network(_))).then(|| observable.key())
 }
 
 pub(crate) fn tag(secret: &OprfKey, key: &str) -> u64 {

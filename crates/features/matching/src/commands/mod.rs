@@ -105,28 +105,41 @@ pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> Co
     })
 }
 
+/// Sends the request of one subcommand to the running hub, and prints the response.
 fn execute(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
-    let waiting = |seconds: u64| QueryStringBuilder::default().with("wait_s", Some(seconds));
+
     match command {
-        MatchCommand::Ask(AskArguments { values, file, reason, to, wait }) => {
-            let listed = file.as_deref().map(read_values).transpose()?.unwrap_or_default();
-            let values = values.iter().cloned().chain(listed).collect();
-            let form = MatchQueryForm { values, reason: reason.clone().unwrap_or_default(), to: to.clone() };
-            Ok(results(&client.post(&format!("{ROUTE}?wait_s={wait}"), &form)?, output))
+        MatchCommand::Ask(arguments) => run_ask(client, arguments, output),
+        MatchCommand::Show { id, wait } => {
+            let parameters = QueryStringBuilder::default().with("wait_s", Some(*wait));
+            let query = client.get_with(&path(id, ""), parameters)?;
+            Ok(results(&query, output))
         }
-        MatchCommand::Show { id, wait } => Ok(results(&client.get_with(&path(id, ""), waiting(*wait))?, output)),
         MatchCommand::Reveal { id, value, to, text: question } => {
             let form = RevealForm { value: value.clone(), to: to.clone(), text: question.clone().unwrap_or_default() };
             output.finish(&client.post(&path(id, "/reveal"), &form)?, text::revealed)
         }
         MatchCommand::List { limit } => {
-            output.finish(&client.get_with(ROUTE, QueryStringBuilder::default().with("limit", *limit))?, text::overview)
+            let parameters = QueryStringBuilder::default().with("limit", *limit);
+            output.finish(&client.get_with(ROUTE, parameters)?, text::overview)
         }
         MatchCommand::Approve { id } => output.finish(&client.post(&path(id, "/approve"), &())?, text::decided),
         MatchCommand::Refuse { id } => output.finish(&client.post(&path(id, "/refuse"), &())?, text::decided),
         MatchCommand::Refresh => output.finish(&client.post(&path("offer", ""), &())?, text::offer),
     }
+}
+
+fn run_ask(client: &ControlClient, arguments: &AskArguments, output: Output) -> CommandResult {
+    let AskArguments { values, file, reason, to, wait } = arguments;
+    let mut form =
+        MatchQueryForm { values: values.clone(), reason: reason.clone().unwrap_or_default(), to: to.clone() };
+    if let Some(file) = file {
+        form.values.extend(read_values(file)?);
+    }
+
+    let query = client.post(&format!("{ROUTE}?wait_s={wait}"), &form)?;
+    Ok(results(&query, output))
 }
 
 /// Reads and validates a file's lines. Validating here makes line numbers in errors refer to the file.

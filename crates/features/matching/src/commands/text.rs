@@ -6,8 +6,8 @@ use cresset_api::output::counted;
 use cresset_hub::text::{clean, span, time};
 
 use crate::views::{
-    HolderState, IncomingReveal, MatchingOverview, OwnOffer, QueryView, ReceivedQuery, ReceivedState, RevealedValue,
-    Verdict,
+    HolderState, HolderView, IncomingReveal, MatchingOverview, OfferMetadata, OwnOffer, QueryView, ReceivedQuery,
+    ReceivedState, RevealedValue, Verdict,
 };
 
 /// For a query with more values than this, list only the matches and the `text` values, which may be mistyped indicators.
@@ -15,17 +15,48 @@ const VALUES_LISTED_MAX: usize = 32;
 /// The kind of a value that is not an address, name, URL or hash.
 const PLAIN_TEXT: &str = "text";
 
+/// Formats the results of a query: the verdict, then the result for each hub and each value.
 pub(super) fn query(query: &QueryView) -> String {
+    let reason = if query.reason.is_empty() { String::new() } else { format!(": {}", clean(&query.reason)) };
+    let verdict = words(query.verdict.name());
+    let count = counted(query.values.len(), "value");
+    let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, time(query.at));
+
     let mut hubs = Table::new(4);
     for holder in &query.hubs {
-        let matches = (holder.matches > 0).then(|| counted(holder.matches, "value"));
-        let age =
-            holder.offer_at.map(|at| format!("offer made {} before the query", span(query.at.saturating_sub(at))));
-        let age = if holder.offer_at > Some(query.at) { Some("offer made after the query".to_owned()) } else { age };
-        let remarks = Vec::from_iter([matches, holder.detail.clone(), age].into_iter().flatten());
-        hubs.row([name(&holder.hub), &words(holder.state.name()), &remarks.join("; ")]);
+        hubs.row([name(&holder.hub), &words(holder.state.name()), &format_remarks(holder, query.at)]);
     }
-    let mut values = Table::new(4);
+    out += &hubs.section("Hubs");
+    out += &format_values(query);
+
+    let mut reveals = Table::new(4);
+    for reveal in &query.revealed {
+        reveals.row([name(&reveal.to), reveal.request.as_deref().unwrap_or("no request was sent"), &reveal.value]);
+    }
+    out += &reveals.section("Revealed");
+
+    if query.hubs.iter().any(|holder| holder.state == HolderState::Waiting) {
+        out += &format!("\nFor later answers: cresset match show {}\n", query.id);
+    }
+    out
+}
+
+fn format_remarks(holder: &HolderView, queried_at: u64) -> String {
+    let mut remarks = Vec::new();
+    if holder.matches > 0 {
+        remarks.push(counted(holder.matches, "value"));
+    }
+    remarks.extend(holder.detail.clone());
+    match holder.offer_at {
+        Some(at) if at > queried_at => remarks.push("offer made after the query".to_owned()),
+        Some(at) => remarks.push(format!("offer made {} before the query", span(queried_at - at))),
+        None => {}
+    }
+    remarks.join("; ")
+}
+
+fn format_values(query: &QueryView) -> String {
+    let mut table = Table::new(4);
     let mut unlisted = 0;
     for value in &query.values {
         if query.values.len() > VALUES_LISTED_MAX && value.verdict != Verdict::Match && value.kind != PLAIN_TEXT {
@@ -34,23 +65,12 @@ pub(super) fn query(query: &QueryView) -> String {
         }
         let result =
             if value.hubs.is_empty() { words(value.verdict.name()) } else { format!("at {}", names(&value.hubs)) };
-        values.row([&result, &value.kind, &value.value]);
+        table.row([&result, &value.kind, &value.value]);
     }
-    let mut revealed = Table::new(4);
-    for one in &query.revealed {
-        revealed.row([name(&one.to), one.request.as_deref().unwrap_or("no request was sent"), &one.value]);
-    }
-    let reason = if query.reason.is_empty() { String::new() } else { format!(": {}", clean(&query.reason)) };
-    let verdict = words(query.verdict.name());
-    let count = counted(query.values.len(), "value");
-    let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, time(query.at));
-    out += &(hubs.section("Hubs") + &values.section("Values"));
+
+    let mut out = table.section("Values");
     if unlisted > 0 {
         out += &format!("    No hub has reported the other {}; --json lists all.\n", counted(unlisted, "value"));
-    }
-    out += &revealed.section("Revealed");
-    if query.hubs.iter().any(|holder| holder.state == HolderState::Waiting) {
-        out += &format!("\nFor later answers: cresset match show {}\n", query.id);
     }
     out
 }
@@ -78,8 +98,9 @@ pub(super) fn decided(query: &ReceivedQuery) -> String {
     format!("Query {} of {}: {}\n", query.id, name(&query.from), state(query))
 }
 
+/// Formats the output of `cresset match list`: this hub's offer, then one section for each list.
 pub(super) fn overview(overview: &MatchingOverview) -> String {
-    let own = match &overview.offer {
+    let mut out = match &overview.offer {
         _ if !overview.takes_part => "This hub does not take part: it lacks the roster role `matching`.\n".to_owned(),
         Some(own) => offer(own),
         None if overview.offers => {
@@ -87,28 +108,38 @@ pub(super) fn overview(overview: &MatchingOverview) -> String {
         }
         None => "This hub makes no offer: its configuration has no [matching] section.\n".to_owned(),
     };
+
     let mut hubs = Table::new(4);
-    let mut queries = Table::new(4);
-    let mut received = Table::new(4);
     for peer in &overview.hubs {
-        let terms = peer.offer.map_or("no offer".to_owned(), |terms| {
-            let approval = if terms.needs_approval { ", each query after approval" } else { "" };
-            let made = time(terms.at);
-            format!("offer of {made}, up to {} values; answers {} a day{approval}", terms.size, terms.per_day)
-        });
-        hubs.row([name(&peer.hub), &terms]);
+        hubs.row([name(&peer.hub), &format_peer_offer(peer.offer)]);
     }
+    out += &hubs.section("Other hubs");
+
+    let mut queries = Table::new(4);
     for query in &overview.queries {
         let count = counted(query.values, "value");
         let verdict = words(query.verdict.name());
         queries.row([&query.id, &time(query.at), &count, &verdict, &query.reason]);
     }
+    out += &queries.section("Your queries");
+
+    let mut received = Table::new(4);
     for query in &overview.received {
         received.row([&query.id, &time(query.at), name(&query.from), &format!("up to {}", query.size), &state(query)]);
     }
-    let tables = [("Other hubs", hubs), ("Your queries", queries), ("Queries of other hubs", received)];
-    let sections = tables.iter().map(|(title, table)| table.section(title));
-    std::iter::once(own).chain(sections).chain(overview.revealed.iter().map(revealed_here)).collect()
+    out += &received.section("Queries of other hubs");
+
+    for reveal in &overview.revealed {
+        out += &revealed_here(reveal);
+    }
+    out
+}
+
+fn format_peer_offer(offer: Option<OfferMetadata>) -> String {
+    let Some(offer) = offer else { return "no offer".to_owned() };
+    let approval = if offer.needs_approval { ", each query after approval" } else { "" };
+    let created = time(offer.at);
+    format!("offer of {created}, up to {} values; answers {} a day{approval}", offer.size, offer.per_day)
 }
 
 fn revealed_here(revealed: &IncomingReveal) -> String {
@@ -126,9 +157,14 @@ fn revealed_here(revealed: &IncomingReveal) -> String {
 
 fn state(query: &ReceivedQuery) -> String {
     let state = if query.state == ReceivedState::Waiting { "waits for approval" } else { query.state.name() };
-    let remarks =
-        [query.detail.as_ref().map(|detail| format!(" ({detail})")), query.by.as_ref().map(|by| format!(", by {by}"))];
-    clean(&std::iter::once(state.to_owned()).chain(remarks.into_iter().flatten()).collect::<String>())
+    let mut out = state.to_owned();
+    if let Some(detail) = &query.detail {
+        out += &format!(" ({detail})");
+    }
+    if let Some(by) = &query.by {
+        out += &format!(", by {by}");
+    }
+    clean(&out)
 }
 
 fn words(name: &str) -> String {

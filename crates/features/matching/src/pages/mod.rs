@@ -89,6 +89,7 @@ async fn query(State(matching): Service, viewer: Viewer, Path(id): Path<String>)
     query_page(&matching, &viewer, id, FormFields::default()).await
 }
 
+/// Handles the form that reveals a matched value to a hub. Shows the form again if the user can correct the error.
 async fn reveal(
     State(matching): Service,
     viewer: Viewer,
@@ -97,10 +98,13 @@ async fn reveal(
 ) -> PageResult {
     viewer.require_operator()?;
     let id = object_id(&id)?;
+
+    // The chosen option is the hub's domain, a space, and the value.
     let Some((to, value)) = fields.text("match").split_once(' ') else {
         fields.reject("match", "Choose a value and a hub.");
         return query_page(&matching, &viewer, id, fields).await;
     };
+
     let form =
         RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text("text").replace("\r\n", "\n") };
     match matching.reveal(&AlertAuthor::in_console(&viewer.account), id, form).await {
@@ -141,13 +145,15 @@ async fn overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: Fo
 async fn query_page(matching: &Arc<MatchingService>, viewer: &Viewer, id: ObjectUuid, form: FormFields) -> PageResult {
     let mut query = matching.show(id, 0).await?;
     query.values.sort_by_key(|value| value.verdict != Verdict::Match);
+
     let mut choices = vec![(String::new(), "Choose a match".to_owned())];
     for value in &query.values {
         for hub in &value.hubs {
-            let words = format!("{} to {}", text::defang(value.value.clone()), hub.country_name());
-            choices.push((format!("{} {}", hub.domain, value.value), words));
+            let label = format!("{} to {}", text::defang(value.value.clone()), hub.country_name());
+            choices.push((format!("{} {}", hub.domain, value.value), label));
         }
     }
+
     let page = viewer.page(MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
     render_with(form.status(), &QueryPage { page, query, form, choices })
 }
