@@ -46,37 +46,54 @@ impl ToolParameter {
         }
     }
 
+    /// Checks an argument against this parameter's type. The error says what is expected, so that a model can
+    /// correct its call.
     fn check(&self, value: Option<&Value>) -> Result<(), QueryError> {
         let Some(value) = value else {
             return if self.is_required { Err(QueryError::new(self.name, "it is missing")) } else { Ok(()) };
         };
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+
         let expected = match (self.kind, value) {
             (Text, Value::String(_)) => return Ok(()),
             (Text, _) => "a string".to_owned(),
-            (Texts(max), Value::Array(entries)) if entries.len() > max => {
-                let reason = format!("it has {} entries; give at most {max} in a call", entries.len());
-                return Err(QueryError::new(self.name, reason));
-            }
-            (Texts(_), Value::Array(entries)) => {
-                let Some((number, entry)) = (1_usize..).zip(entries).find(|(_, entry)| !entry.is_string()) else {
-                    return Ok(());
-                };
-                return Err(QueryError::expected(self.name, &text(entry), format!("a string as entry {number}")));
-            }
+            (Texts(max), Value::Array(entries)) => return self.validate_strings(entries, max),
             (Texts(_), _) => "an array of strings".to_owned(),
             (Choice(names), Value::String(name)) if names.contains(&name.as_str()) => return Ok(()),
             (Choice(names), _) => format!("one of {}", names.join(", ")),
             (Count(max), _) if value.as_u64().is_some_and(|count| (1..=max).contains(&count)) => return Ok(()),
             (Count(max), _) => format!("an integer from 1 to {max}"),
         };
-        Err(QueryError::expected(self.name, &text(value), expected))
+        Err(QueryError::expected(self.name, &to_plain_text(value), expected))
+    }
+
+    fn validate_strings(&self, entries: &[Value], max: usize) -> Result<(), QueryError> {
+        if entries.len() > max {
+            let reason = format!("it has {} entries; give at most {max} in a call", entries.len());
+            return Err(QueryError::new(self.name, reason));
+        }
+
+        for (number, entry) in (1_usize..).zip(entries) {
+            if !entry.is_string() {
+                return Err(QueryError::expected(
+                    self.name,
+                    &to_plain_text(entry),
+                    format!("a string as entry {number}"),
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
+/// Returns a string without its quotation marks, and any other value as JSON.
+fn to_plain_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
 pub(crate) fn schema(parameters: &[ToolParameter]) -> JsonObject {
-    let properties = parameters.iter().map(|it| (it.name, it.schema())).collect();
-    let required = parameters.iter().filter(|it| it.is_required).map(|it| it.name).collect();
+    let properties = parameters.iter().map(|parameter| (parameter.name, parameter.schema())).collect();
+    let required =
+        parameters.iter().filter(|parameter| parameter.is_required).map(|parameter| parameter.name).collect();
     let fields: [(&str, Value); 4] = [
         ("type", "object".into()),
         ("properties", properties),
@@ -88,14 +105,15 @@ pub(crate) fn schema(parameters: &[ToolParameter]) -> JsonObject {
 
 impl ToolArguments {
     /// Validates the arguments. Treats `null` and empty strings as absent, because models send them for unused parameters.
-    pub(crate) fn checked(parameters: &[ToolParameter], mut given: JsonObject) -> Result<Self, QueryError> {
-        if let Some(unknown) = given.keys().find(|name| parameters.iter().all(|it| it.name != name.as_str())) {
-            let names = Vec::from_iter(parameters.iter().map(|it| it.name)).join(", ");
+    pub(crate) fn checked(parameters: &[ToolParameter], mut arguments: JsonObject) -> Result<Self, QueryError> {
+        if let Some(unknown) = arguments.keys().find(|name| parameters.iter().all(|known| known.name != name.as_str()))
+        {
+            let names = Vec::from_iter(parameters.iter().map(|known| known.name)).join(", ");
             return Err(QueryError::expected("arguments", unknown, format!("argument names from: {names}")));
         }
-        given.retain(|_, value| !value.is_null() && value.as_str() != Some(""));
-        parameters.iter().try_for_each(|parameter| parameter.check(given.get(parameter.name)))?;
-        Ok(Self(given))
+        arguments.retain(|_, value| !value.is_null() && value.as_str() != Some(""));
+        parameters.iter().try_for_each(|parameter| parameter.check(arguments.get(parameter.name)))?;
+        Ok(Self(arguments))
     }
 
     pub(crate) fn text(&self, name: &str) -> Option<String> {

@@ -75,10 +75,13 @@ fn uuid(arguments: &ToolArguments) -> Result<ObjectUuid, QueryError> {
 
 /// Keeps the entries of the page that the cursor names, and returns the cursor of the next one.
 fn keep_page(entries: &mut Vec<TimelineEntry>, arguments: &ToolArguments) -> Result<Option<String>, QueryError> {
-    let start =
-        arguments.text("cursor").map_or(Some(0), |text| text.parse::<usize>().ok().filter(|at| *at <= entries.len()));
+    let start = match arguments.text("cursor") {
+        Some(text) => text.parse::<usize>().ok().filter(|index| *index <= entries.len()),
+        None => Some(0),
+    };
     let start = start.ok_or_else(|| QueryError::new("cursor", "it names no entry; start again without it"))?;
     entries.drain(..start);
+
     let mut bytes = 0;
     let end = entries.iter().position(|entry| {
         let is_full = bytes >= PAGE_BYTES;

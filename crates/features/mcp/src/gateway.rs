@@ -38,7 +38,10 @@ pub struct McpGateway {
 impl McpGateway {
     /// Creates the endpoint for a running hub.
     pub fn new(context: &GatewayContext, alerts: Arc<AlertService>, config: &GatewayConfig) -> Self {
-        let issuer = config.oidc.as_ref().filter(|_| config.mcp).map(|oidc| oidc.issuer.clone());
+        let issuer = match &config.oidc {
+            Some(oidc) if config.mcp => Some(oidc.issuer.clone()),
+            _ => None,
+        };
         Self { context: context.clone(), alerts, is_enabled: config.mcp, origins: config.mcp_origins.clone(), issuer }
     }
 
@@ -62,9 +65,12 @@ impl McpGateway {
                 "The endpoint for assistants is off. The hub's operator turns it on with `mcp` in [national].";
             return Err(HttpError::new(StatusCode::NOT_FOUND, message));
         }
+
         // Check `Origin`, or any web page could make requests with the browser's client certificate.
         let is_listed = |origin: &HeaderValue| {
-            self.origins.iter().any(|it| it.trim_end_matches('/').as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
+            self.origins
+                .iter()
+                .any(|allowed| allowed.trim_end_matches('/').as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
         };
         if headers.get_all(ORIGIN).iter().all(is_listed) {
             return Ok(());
@@ -132,6 +138,7 @@ async fn message(gateway: State<Arc<McpGateway>>, caller: Caller, request: Reque
     let (parts, body) = request.into_parts();
     gateway.admit(&parts.headers)?;
     let request = Request::from_parts(parts, Body::from(read_body(body, REQUEST_BYTES_MAX).await?));
+
     // The hub does not know all of its host names, so `Host` is not checked. The TLS certificate prevents DNS rebinding.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();
     let config = config.with_legacy_session_mode(false).with_json_response(true);

@@ -58,31 +58,48 @@ struct UnitPageCursor {
     byte: usize,
 }
 
+/// Returns one page of an object's visible units, starting at `cursor`, with the cursor of the next page.
 pub(crate) fn page(
     context: &GatewayContext,
-    shown: &AuthorisedView,
+    authorised: &AuthorisedView,
     object: ObjectRow,
     cursor: Option<&str>,
 ) -> Result<ObjectUnitsPage, QueryError> {
-    let schema = context.access.formats().schema(&shown.view().share().media_type);
-    let units = shown.view().units();
-    let prefix = format!("{}-", shown.handle().object.version.0);
-    let stale =
-        || QueryError::new("cursor", "it does not belong to this version of the object; start again without it");
-    let parse = |text: &str| UnitPageCursor::parse(text.strip_prefix(&prefix)?).filter(|it| it.unit < units.len());
-    let start = cursor.map_or(Some(UnitPageCursor::default()), parse).ok_or_else(stale)?;
+    let schema = context.access.formats().schema(&authorised.view().share().media_type);
+    let units = authorised.view().units();
+
+    // A cursor begins with the object's version, because its positions mean nothing in another version.
+    let prefix = format!("{}-", authorised.handle().object.version.0);
+    let start = match cursor {
+        None => UnitPageCursor::default(),
+        Some(text) => text
+            .strip_prefix(&prefix)
+            .and_then(UnitPageCursor::parse)
+            .filter(|position| position.unit < units.len())
+            .ok_or_else(stale_cursor_error)?,
+    };
+
     let mut page = ObjectUnitsPage { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
         let from = if number == start.unit { start } else { UnitPageCursor { unit: number, field: 0, byte: 0 } };
-        let (part, rest) = UnitPart::read(schema, &unit, from, &mut room).ok_or_else(stale)?;
-        page.units.extend(Some(part).filter(|part| !part.fields.is_empty()));
+        let (part, rest) = UnitPart::read(schema, &unit, from, &mut room).ok_or_else(stale_cursor_error)?;
+        if !part.fields.is_empty() {
+            page.units.push(part);
+        }
+
+        // The page is full.
         if let Some(UnitPageCursor { unit, field, byte }) = rest {
             page.next = Some(format!("{prefix}{unit}-{field}-{byte}"));
             break;
         }
     }
+
     Ok(page)
+}
+
+fn stale_cursor_error() -> QueryError {
+    QueryError::new("cursor", "it does not belong to this version of the object; start again without it")
 }
 
 impl UnitPageCursor {
@@ -100,39 +117,34 @@ impl UnitPart {
         from: UnitPageCursor,
         room: &mut usize,
     ) -> Option<(Self, Option<UnitPageCursor>)> {
-        let shared = shared_path(unit);
-        let mut part = Self::new(unit, from.unit + 1, path(shared));
-        let mut heading = UNIT_BYTES + part.type_name.len() + part.at.len();
+        let common_path = shared_path(unit);
+        let mut part = Self::new(unit, from.unit + 1, path(common_path));
+        let mut heading_bytes = UNIT_BYTES + part.type_name.len() + part.at.len();
+
         for (number, field) in unit.attributes.iter().enumerate().skip(from.field) {
-            // Skip a generalised copy, such as the network of an address, if the more exact value was just shown.
-            let previous = number.checked_sub(1).and_then(|previous| unit.attributes.get(previous));
-            let is_repeated = field.coarser_of().is_some() && previous.is_some_and(|it| place(it) == place(field));
-            if is_repeated || matches!(field.value.as_str(), "\"\"" | "null" | "[]" | "{}") {
-                continue;
+            let Some(whole_value) = display_value(schema, unit, number) else { continue };
+
+            // The previous page may have ended in the middle of this value.
+            let offset = if number == from.field { from.byte } else { 0 };
+            let value = whole_value.get(offset..)?;
+            let mut name = path(field.path.get(common_path.len()..).unwrap_or_default());
+            if offset > 0 {
+                name = format!("{name} (continued)");
             }
-            let value = match schema.roles(unit, field).has(FieldRoles::ATTACHMENT) {
-                true => Cow::Borrowed("(an attached file, left out)"),
-                false => text(field).unwrap_or_else(|| field.value.as_str().into()),
-            };
-            let byte = if number == from.field { from.byte } else { 0 };
-            let value = value.get(byte..)?;
-            let name = path(field.path.get(shared.len()..).unwrap_or_default());
-            let name = if byte > 0 { format!("{name} (continued)") } else { name };
-            let cost = std::mem::take(&mut heading) + FIELD_BYTES + name.len();
-            // A value is split only if it is too long for half a page.
-            let fitting = match cost + value.len() {
-                all if all <= *room => value.len(),
-                _ if value.len() <= PAGE_BYTES / 2 => 0,
-                _ => value.floor_char_boundary(room.saturating_sub(cost)),
-            };
+
+            // The unit's heading is charged once, with its first field.
+            let cost = std::mem::take(&mut heading_bytes) + FIELD_BYTES + name.len();
+            let fitting = count_fitting_bytes(value, cost, *room);
+
             if fitting > 0 {
                 part.fields.push(format!("{name}: {}", value.get(..fitting)?));
                 *room = room.saturating_sub(cost + fitting);
             }
             if fitting < value.len() {
-                return Some((part, Some(UnitPageCursor { field: number, byte: byte + fitting, ..from })));
+                return Some((part, Some(UnitPageCursor { field: number, byte: offset + fitting, ..from })));
             }
         }
+
         Some((part, None))
     }
 
@@ -153,6 +165,34 @@ impl UnitPart {
             exercise: unit.marking.exercise,
             fields: Vec::new(),
         }
+    }
+}
+
+/// Returns the text to show for a unit's field; `None` if the field is empty or redundant.
+fn display_value<'u>(schema: &dyn Schema, unit: &'u Unit, number: usize) -> Option<Cow<'u, str>> {
+    let field = unit.attributes.get(number)?;
+
+    // Skip a generalised copy, such as the network of an address, if the more exact value was just shown.
+    let previous = number.checked_sub(1).and_then(|index| unit.attributes.get(index));
+    let is_repeated = field.coarser_of().is_some() && previous.is_some_and(|previous| place(previous) == place(field));
+    if is_repeated || matches!(field.value.as_str(), "\"\"" | "null" | "[]" | "{}") {
+        return None;
+    }
+
+    if schema.roles(unit, field).has(FieldRoles::ATTACHMENT) {
+        return Some(Cow::Borrowed("(an attached file, left out)"));
+    }
+    Some(text(field).unwrap_or_else(|| field.value.as_str().into()))
+}
+
+/// How much of `value` goes on a page with `room` bytes left. A value is split only if it is too long for half a page.
+fn count_fitting_bytes(value: &str, overhead: usize, room: usize) -> usize {
+    if overhead + value.len() <= room {
+        value.len()
+    } else if value.len() <= PAGE_BYTES / 2 {
+        0
+    } else {
+        value.floor_char_boundary(room.saturating_sub(overhead))
     }
 }
 

@@ -45,6 +45,8 @@ impl McpRequestHandler {
         Some(self.call(tool, self.alerts.clone(), arguments).await)
     }
 
+    /// Runs a tool with the caller's permissions. A mistake in the arguments becomes a tool result, so that the
+    /// model can correct it.
     async fn call<S, E>(
         &self,
         tool: &'static McpTool<S, E>,
@@ -56,16 +58,18 @@ impl McpRequestHandler {
         E: From<QueryError> + Into<McpToolError> + 'static,
     {
         let started = Instant::now();
-        let outcome = read_as(&self.context.access, self.caller.clone(), OutputTarget::ASSISTANT, move |reader| {
+        let task = read_as(&self.context.access, self.caller.clone(), OutputTarget::ASSISTANT, move |reader| {
             Ok(tool.call(&service, reader, arguments).map_err(Into::<McpToolError>::into))
         });
-        let outcome = outcome.await?;
+        let outcome = task.await?;
+
         // Pad the response time, so that it does not reveal hidden objects.
         if matches!(outcome, Ok(None)) {
             pad_latency(started).await;
         } else {
             pad_search(started).await;
         }
+
         match outcome {
             Ok(Some(result)) => Ok(response::success(&result)),
             Ok(None) => Ok(response::not_found()),

@@ -197,7 +197,9 @@ fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &To
     let mut found = profile(context, reader, &request)?;
     let omitted = found.shorten(PROFILE_LIST_MAX);
     let mut result = json!(found);
-    if let Some(fields) = result.as_object_mut().filter(|_| omitted > 0) {
+    if omitted > 0
+        && let Some(fields) = result.as_object_mut()
+    {
         fields.insert("omitted_from_long_lists".to_owned(), omitted.into());
     }
     Ok(Some(result))
@@ -207,9 +209,9 @@ fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolAr
     let uuid = arguments.text("uuid").unwrap_or_default();
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
     let id = id.map_err(|_| QueryError::expected("uuid", &uuid, "the UUID of an object"))?;
-    let Some(shown) = reader.get(&id)? else { return Ok(None) };
-    let object = ObjectRow::of_view(context, &shown).with_origin(reader, shown.handle(), shown.grant())?;
-    Ok(Some(json!(reading::page(context, &shown, object, arguments.text("cursor").as_deref())?)))
+    let Some(view) = reader.get(&id)? else { return Ok(None) };
+    let object = ObjectRow::of_view(context, &view).with_origin(reader, view.handle(), view.grant())?;
+    Ok(Some(json!(reading::page(context, &view, object, arguments.text("cursor").as_deref())?)))
 }
 
 fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
