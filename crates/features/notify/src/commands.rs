@@ -43,10 +43,13 @@ pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> C
     }
 }
 
+/// Formats one channel for `cresset notify status`: what it reports, and whether delivery works.
 fn text(channel: &ChannelStatus) -> String {
     let topics: Vec<String> = channel.topics.iter().map(ToString::to_string).collect();
     let mut table = Table::new(2);
     table.row(["reports", &topics.join(", ")]);
+
+    // Filters are shown only if they are set.
     if let Some(severity) = channel.severity {
         table.row(["severity", &format!("{severity} and above")]);
     }
@@ -56,16 +59,19 @@ fn text(channel: &ChannelStatus) -> String {
     if channel.watched > 0 {
         table.row(["watched values", &channel.watched.to_string()]);
     }
+
     if let Some(change) = &channel.changed {
         let at = time(change.at);
         let account = &change.account;
-        table
-            .row(["changed", &format!("in the console at {at} by account {account}; this replaces the configuration")]);
+        let note = format!("in the console at {at} by account {account}; this replaces the configuration");
+        table.row(["changed", &note]);
     }
+
     table.row(["content", &format!("up to {}", channel.ceiling)]);
     table.row(["delivery", &target::target(&channel.target)]);
     for (name, text) in target::problem_rows(channel.target.error.as_ref()) {
         table.row([name, &text]);
     }
+
     format!("{}: {}\n{}", clean(&channel.target.name), clean(&channel.destination), table.render())
 }

@@ -206,12 +206,16 @@ impl ChannelConfig {
         if holds { Ok(()) } else { Err(self.error(key, reason)) }
     }
 
+    /// Validates the channel's name, TLP ceiling, topics and filters. The error names the first setting that is
+    /// wrong.
     pub(crate) fn validate_subscriptions(&self) -> Result<(), ConfigError> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        let is_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
-        self.require(is_name, "name", format!("use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` or `.`"))?;
+        let is_valid_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
+        self.require(is_valid_name, "name", format!("use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` or `.`"))?;
         self.require(self.ceiling != Tlp::Red, "ceiling", "TLP:RED is never sent; the highest is `amber+strict`")?;
         self.require(!self.subscribe.is_empty(), "subscribe", "name at least one topic")?;
+
+        // Early warnings and digests leave the organisation, so stricter rules apply to their channels.
         if self.is_outside() {
             let outside = "`early-warning` goes outside your organisation";
             self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
@@ -220,10 +224,13 @@ impl ChannelConfig {
             self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `early-warning`")?;
         }
         self.validate_digests()?;
+
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
             return Err(self.error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
         }
-        let is_paired = self.wants(NotificationTopic::Watch) != self.watch.is_empty();
+
+        let has_watch_list = !self.watch.is_empty();
+        let is_paired = self.wants(NotificationTopic::Watch) == has_watch_list;
         self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
         self.require(self.watch.iter().all(|value| !value.trim().is_empty()), "watch", "a value is empty")?;
         self.require(self.watch.len() <= WATCHED_VALUES_MAX, "watch", format!("at most {WATCHED_VALUES_MAX} values"))
@@ -234,11 +241,15 @@ impl ChannelConfig {
             self.require(self.account.is_none(), "account", "applies to `concerns` only")?;
             return self.require(self.digest.is_none(), "digest", "applies to `concerns` only");
         }
+
         let outside = "`concerns` goes outside your organisation";
         self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
         let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
         self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `concerns`")?;
-        self.digest.as_deref().map(duration::seconds).transpose().map_err(|error| self.error("digest", error))?;
+
+        if let Some(interval) = &self.digest {
+            duration::seconds(interval).map_err(|error| self.error("digest", error))?;
+        }
         let is_id = self.account.as_deref().is_none_or(|id| AccountId::parse(id).is_some());
         self.require(is_id, "account", "use the id that `cresset account list` shows")?;
         let lacks_account = self.url.is_some() && self.account.is_none();
@@ -262,42 +273,55 @@ impl ChannelConfig {
         self.require(self.user.is_none(), "user", mail_only)?;
         self.require(self.token_url.is_none(), "token_url", mail_only)?;
         self.validate_oauth()?;
+
         let url = Url::parse(url).map_err(|error| self.error("url", format!("invalid URL: {error}")))?;
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
         self.require(is_protected, "url", "use https; plain http is for loopback only")?;
         let is_anonymous = url.username().is_empty() && url.password().is_none();
         self.require(is_anonymous, "url", "must not contain a user or password")?;
+
         let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
         // A workflow checks no signature; its URL is the secret.
         self.require(self.key_file.is_some() || self.format == Some(WebhookFormat::Teams), "key_file", missing)?;
         Ok(url)
     }
 
+    /// Validates the settings of a mail channel. `server` is `HOST:PORT`.
     fn mail(&self, server: &str) -> Result<MailRoute, ConfigError> {
         let invalid = || self.error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
         let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
-        let port = port.parse::<u16>().ok().filter(|_| Host::parse(host).is_ok()).ok_or_else(invalid)?;
+        let port = port.parse::<u16>().map_err(|_| invalid())?;
+        if Host::parse(host).is_err() {
+            return Err(invalid());
+        }
+
+        // Port 465 speaks TLS from the start (RFC 8314). Other ports upgrade with STARTTLS.
         let security = self.tls.unwrap_or(if port == 465 { SmtpSecurity::Tls } else { SmtpSecurity::Starttls });
         self.require(security != SmtpSecurity::None || is_loopback(host), "tls", "`none` is for loopback only")?;
+
         let is_proxy_valid = self.proxy.is_none() || self.token_url.is_some();
         self.require(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
         self.require(self.format.is_none(), "format", "applies to webhooks only")?;
         self.validate_oauth()?;
         let is_paired = self.user.is_some() == self.key_file.is_some();
         self.require(is_paired, "user", "set both `user` and `key_file`, or neither")?;
+
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
         self.require(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
-        let mailbox = |key, text: &String| {
-            text.parse::<Mailbox>().map_err(|_| self.error(key, format!("invalid address `{}`", text.escape_debug())))
-        };
+        let sender = self.from.as_ref().ok_or_else(|| self.error("from", "missing"))?;
+
         Ok(MailRoute {
             host: host.trim_matches(['[', ']']).to_owned(),
             port,
             security,
-            from: mailbox("from", self.from.as_ref().ok_or_else(|| self.error("from", "missing"))?)?,
-            to: self.to.iter().map(|address| mailbox("to", address)).collect::<Result<_, _>>()?,
+            from: self.parse_mailbox("from", sender)?,
+            to: self.to.iter().map(|address| self.parse_mailbox("to", address)).collect::<Result<_, _>>()?,
         })
+    }
+
+    fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {
+        text.parse().map_err(|_| self.error(key, format!("invalid address `{}`", text.escape_debug())))
     }
 }
 

@@ -12,27 +12,36 @@ impl GatewayData for Notifier {
         &[Dataset::Subscriptions]
     }
 
+    /// Visits each stored watch list that contains `needle`, and removes the matching values if `visit` returns
+    /// true.
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for slot in &self.channels {
             let name = &slot.configured.name;
             let Some(mut stored) = self.changes.get_json::<SubscriptionOverride>(name)? else { continue };
             let subscription = &mut stored.subscription;
-            if !subscription.watch.iter().any(|value| needle.is_in(value))
-                || !visit(SubjectDataItem::new("watch list of channel", name, None).keeping_rest(true))?
-            {
+            if !subscription.watch.iter().any(|value| needle.is_in(value)) {
                 continue;
             }
+
+            let should_erase = visit(SubjectDataItem::new("watch list of channel", name, None).keeping_rest(true))?;
+            if !should_erase {
+                continue;
+            }
+
+            // The topic `watch` is not valid without values.
             subscription.watch.retain(|value| !needle.is_in(value));
             if subscription.watch.is_empty() {
                 subscription.topics.remove(&NotificationTopic::Watch);
             }
-            let replaced = match slot.replace(Some(stored)) {
+
+            let result = match slot.replace(Some(stored)) {
                 // Nothing valid is left, so the configured subscription applies again.
                 Err(SubscribeError::Invalid(_)) => slot.replace(None),
-                replaced => replaced,
+                result => result,
             };
-            replaced.map_err(|error| ServiceError::internal(error.to_string()))?;
+            result.map_err(|error| ServiceError::internal(error.to_string()))?;
         }
+
         Ok(())
     }
 }

@@ -34,10 +34,13 @@ impl HubFeature for Notifier {
             if let Err(error) = block_in_place(|| self.forget_removed_channels()) {
                 tracing::warn!(%error, "cannot delete the state of removed notification channels");
             }
+
             let stop = stop.child_token();
             let senders =
                 self.channels.iter().map(|slot| (slot.current().handle.clone(), OutboxSender::new(slot.clone())));
             let senders: Vec<_> = senders.collect();
+
+            // If the collectors of one channel end, all senders and collectors stop.
             let ending = &stop;
             let collectors = self.channels.iter().map(|slot| async move {
                 collect::run(slot, ending).await;

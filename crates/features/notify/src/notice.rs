@@ -133,6 +133,7 @@ fn defang_dots(word: &str) -> String {
     let starts_with_digit = |part: &&&str| part.starts_with(|first: char| first.is_ascii_digit());
     let is_address = parts.iter().skip(1).filter(starts_with_digit).count() >= 3;
     let is_name = parts.iter().skip(1).any(|part| part.chars().take(2).filter(|c| c.is_alphabetic()).count() == 2);
+
     let mut out = String::with_capacity(word.len());
     for (number, part) in parts.iter().enumerate() {
         if number > 0 {

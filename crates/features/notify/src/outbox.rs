@@ -81,6 +81,7 @@ impl Outbox {
             let entry = OutboxEntry { position, delivery, item, accepted: Vec::new() };
             state.push(row(format!("{QUEUE}{}", entry.position), &entry));
         }
+
         self.rows.apply(state)?;
         if count > 0 {
             self.backlog.fetch_add(count as i64, Ordering::Relaxed);

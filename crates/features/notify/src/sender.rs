@@ -40,18 +40,26 @@ impl OutboxSender {
     async fn send_next(&mut self, trigger: StepTrigger) -> Result<StepProgress, DeliveryError> {
         let current = self.slot.current();
         let channel = &*current;
-        let transport =
-            self.transport.take().map_or_else(|| block_in_place(|| Transport::open(&channel.config)), Ok)?;
         let outbox = &channel.outbox;
+
+        // The transport is put back only on success. After a failure, the password and certificates are read again.
+        let transport = match self.transport.take() {
+            Some(transport) => transport,
+            None => block_in_place(|| Transport::open(&channel.config))?,
+        };
+
         // Do not requeue on a wake-up, because the old entries would delay the new one.
         if trigger == StepTrigger::Schedule && self.requeue_at <= Instant::now() {
             block_in_place(|| outbox.requeue())?;
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
         }
+
         let mut progress = StepProgress::Idle;
         if let Some(mut entry) = block_in_place(|| outbox.first())? {
             match deliver(channel, &transport, &mut entry).await {
                 Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
+
+                // The server works, so set this entry aside and go on with the others.
                 Err(Rejected(error)) => {
                     tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
                     block_in_place(|| outbox.defer(&entry))?;
@@ -61,6 +69,7 @@ impl OutboxSender {
             }
             progress = StepProgress::More;
         }
+
         if outbox.backlog() == 0 {
             channel.handle.set_problem(None);
         }
@@ -93,6 +102,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEnt
     let Some(notice) = block_in_place(|| compose(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
+
     if channel.config.is_outside() {
         let releases = channel.sources.alerts.check_releases();
         releases.map_err(|reason| Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
@@ -101,16 +111,25 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEnt
     if matches!(entry.item, OutboxItem::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
         return Err(Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
     }
+
+    // A digest goes to the constituent's own address, in place of the channel's recipients.
+    let recipients = match &notice.to {
+        Some(address) => vec![address.clone()],
+        None => transport.recipients(),
+    };
+
     let mut outcome = Ok(());
-    for recipient in notice.to.clone().map_or_else(|| transport.recipients(), |own| vec![own]) {
+    for recipient in recipients {
         if entry.accepted.contains(&recipient) {
             continue;
         }
         match transport.send(&recipient, &entry.delivery, &notice).await {
             Ok(()) => {
+                // Store each acceptance at once, so that a retry skips this recipient.
                 entry.accepted.push(recipient);
                 block_in_place(|| channel.outbox.update(entry).and_then(|()| channel.record_success()))?;
             }
+            // A rejection concerns only this recipient. Any other failure would affect the rest too.
             Err(failure @ Rejected(_)) => outcome = Err(failure),
             Err(failure) => {
                 outcome = Err(failure);
@@ -118,6 +137,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEnt
             }
         }
     }
+
     // An early warning counts as delivered only if the notice included its content.
     if channel.config.is_outside()
         && !notice.is_withheld

@@ -38,11 +38,12 @@ impl Notifier {
         let outside = outside
             .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
-        let sources_of = ChannelSourcesFactory { context: context.clone(), alerts, conditions };
+
+        let sources_factory = ChannelSourcesFactory { context: context.clone(), alerts, conditions };
         let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
         let open = |config: &ChannelConfig| {
             let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));
-            ChannelSlot::open(config.clone(), sources_of.clone(), rows, changes.clone()).map(Arc::new)
+            ChannelSlot::open(config.clone(), sources_factory.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
         Ok(Self { channels, rows: context.storage.key_values(Dataset::Notifications), changes })
@@ -97,6 +98,7 @@ impl Notifier {
         if !changed.is_empty() {
             self.changes.apply(changed.into_iter().map(|name| (name, None)))?;
         }
+
         let mut rows = self.rows.names("")?;
         rows.retain(|row| !row.split_once('/').is_some_and(|(name, _)| is_configured(name)));
         if !rows.is_empty() {

@@ -16,7 +16,7 @@ pub(crate) struct ChannelSlot {
     /// The settings from the configuration file, without overrides.
     pub(crate) configured: ChannelConfig,
     current: RwLock<Arc<Channel>>,
-    sources_of: ChannelSourcesFactory,
+    sources_factory: ChannelSourcesFactory,
     /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
     changes: Mutex<KeyValueStore>,
 }
@@ -25,20 +25,27 @@ impl ChannelSlot {
     /// Opens the channel with its stored subscription override, unless the configuration no longer allows it.
     pub(crate) fn open(
         configured: ChannelConfig,
-        sources_of: ChannelSourcesFactory,
+        sources_factory: ChannelSourcesFactory,
         rows: KeyValueStore,
         changes: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let stored = changes.get_json(&configured.name)?;
-        let changed = stored.and_then(|SubscriptionOverride { subscription, change }| {
-            let config = configured.subscribed_to(subscription);
-            let config = config.inspect_err(|error| tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows"));
-            Some((config.ok()?, Some(change)))
-        });
-        let (config, change) = changed.unwrap_or_else(|| (configured.clone(), None));
-        let sources = sources_of.channel(&config);
+        let mut config = configured.clone();
+        let mut change = None;
+        if let Some(stored) = changes.get_json::<SubscriptionOverride>(&configured.name)? {
+            match configured.subscribed_to(stored.subscription) {
+                Ok(overridden) => {
+                    config = overridden;
+                    change = Some(stored.change);
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows")
+                }
+            }
+        }
+
+        let sources = sources_factory.channel(&config);
         let current = RwLock::new(Arc::new(Channel::open(config, change, sources, rows)?));
-        Ok(Self { configured, current, sources_of, changes: Mutex::new(changes) })
+        Ok(Self { configured, current, sources_factory, changes: Mutex::new(changes) })
     }
 
     pub(crate) fn current(&self) -> Arc<Channel> {
@@ -52,7 +59,8 @@ impl ChannelSlot {
             Some(stored) => (self.configured.subscribed_to(stored.subscription)?, Some(stored.change)),
             None => (self.configured.clone(), None),
         };
-        let sources = self.sources_of.channel(&config);
+        let sources = self.sources_factory.channel(&config);
+
         let changes = self.changes.lock();
         let before = self.current();
         let after = before.successor(config, change, sources).map_err(ServiceError::from)?;

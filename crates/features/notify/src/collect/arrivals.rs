@@ -26,6 +26,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     if !wants_alerts && !config.wants(NotificationTopic::Requests) {
         return forget(channel, POSITION);
     }
+
     let page = FeedPage::read(channel, POSITION)?;
     let of_type = |media_type| page.stored.iter().filter(move |handle| handle.media_type() == Some(media_type));
     let (mut items, state) = if wants_alerts { alerts(channel, of_type(ALERT_MEDIA_TYPE))? } else { (vec![], vec![]) };
@@ -35,18 +36,24 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     page.commit(items, state)
 }
 
+/// Selects the newly stored alerts that the channel must report. Returns their outbox items, and the state to store
+/// with them.
 fn alerts<'a>(
     channel: &Channel,
     stored: impl Iterator<Item = &'a ObjectHandle>,
 ) -> Result<(Vec<OutboxItem>, Vec<StateRow>), ServiceError> {
     let now = channel.sources.hub.now().0;
-    let before: BTreeMap<String, u64> = channel.outbox.state(HIDDEN)?.unwrap_or_default();
-    let waiting = before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
+
+    // Alerts that policy hid on arrival are tried again for a while: a confirmation by other hubs may reveal them.
+    let hidden_before: BTreeMap<String, u64> = channel.outbox.state(HIDDEN)?.unwrap_or_default();
+    let retries = hidden_before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
+    let arrivals = stored.map(|handle| (handle.object.uuid.hyphenated(), now));
+
     let mut items = Vec::new();
     let mut state = Vec::new();
     let mut hidden = BTreeMap::new();
     let mut handled = BTreeSet::new();
-    for (id, since) in waiting.chain(stored.map(|handle| (handle.object.uuid.hyphenated(), now))) {
+    for (id, since) in retries.chain(arrivals) {
         if !handled.insert(id.clone()) {
             continue;
         }
@@ -56,18 +63,20 @@ fn alerts<'a>(
             }
             continue;
         };
-        let reported = format!("reported/{id}");
+
         // Once an alert was reported, report all its updates, even at a lower severity.
-        let is_due = match channel.outbox.state::<u64>(&reported)? {
+        let reported_key = format!("reported/{id}");
+        let is_due = match channel.outbox.state::<u64>(&reported_key)? {
             Some(version) => version != entry.version,
             None => is_selected(&channel.config, &entry),
         };
         if is_due {
-            state.push(row(reported, &entry.version));
+            state.push(row(reported_key, &entry.version));
             items.push(OutboxItem::Alert { id, version: entry.version });
         }
     }
-    if hidden != before {
+
+    if hidden != hidden_before {
         state.push(row(HIDDEN, &hidden));
     }
     Ok((items, state))

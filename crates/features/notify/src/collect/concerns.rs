@@ -9,7 +9,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::feed::{FeedPage, PendingEmbargo, forget};
 use crate::channel::Channel;
 use crate::config::NotificationTopic;
-use crate::outbox::{OutboxItem, row};
+use crate::outbox::{OutboxItem, StateRow, row};
 
 const POSITION: &str = "position/concerns";
 const LAST_ROUND: &str = "state/concerns";
@@ -42,67 +42,119 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
         forget(channel, EXPLOITED)?;
         return forget(channel, POSITION);
     }
+
     let is_early = outbox.state::<u64>(LAST_ROUND)?.is_some_and(|last| now.abs_diff(last) < config.digest_s());
     if is_early || outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
-    let unknown = |id: &str| ServiceError::usage(format!("`account`: there is no account `{id}`"));
-    let only = config.account.as_deref().map(|id| channel.sources.concerns.account(id).ok_or_else(|| unknown(id)));
-    let before: BTreeMap<String, PendingEmbargo<String>> = outbox.state(EMBARGOED)?.unwrap_or_default();
-    let only = only.transpose()?.map(|account| account.id);
-    let mut round = DigestRound { channel, only, digests: BTreeMap::new(), pairs: 0, embargoed: before.clone() };
-    for (id, embargo) in before.iter().filter(|(_, embargo)| embargo.ends <= now) {
-        round.embargoed.remove(id);
-        let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
-        if let Some(live) = channel.sources.access.live_version(&uuid)? {
-            round.add(&live.handle, embargo.told.clone())?;
-        }
+
+    let embargoed_before: BTreeMap<String, PendingEmbargo<String>> = outbox.state(EMBARGOED)?.unwrap_or_default();
+    let mut round = DigestRound {
+        channel,
+        only: resolve_configured_account(channel)?,
+        digests: BTreeMap::new(),
+        pairs: 0,
+        embargoed: embargoed_before.clone(),
+    };
+    round.add_ended_embargoes(&embargoed_before, now)?;
+    let page = round.add_feed_changes()?;
+    let exploited_position = round.add_exploited_vulnerabilities()?;
+    let items = round.to_outbox_items(now);
+
+    // The next interval starts only when the feed is exhausted, so a round that hit its limits continues at once.
+    let mut state = Vec::from_iter(exploited_position);
+    if !items.is_empty() && !page.more {
+        state.push(row(LAST_ROUND, &now));
     }
-    let mut page = FeedPage::read(channel, POSITION)?;
-    for number in 1.. {
-        page.stored.iter().try_for_each(|handle| round.add(handle, BTreeSet::new()))?;
-        if number == PAGES_MAX || round.pairs >= PAIRS_MAX || !page.turn()? {
-            break;
-        }
+    if round.embargoed != embargoed_before {
+        state.push(row(EMBARGOED, &round.embargoed));
     }
-    let known = outbox.state::<u64>(EXPLOITED)?;
-    let news = channel.sources.concerns.exploited_news(known)?;
-    for (id, cves) in news.accounts {
-        if only.is_none_or(|only| only == id) && round.has_address(&id) {
-            round.digests.entry(id).or_default().extend(cves);
-        }
-    }
-    let mut items = Vec::new();
-    let mut state = Vec::from_iter((known != Some(news.position)).then(|| row(EXPLOITED, &news.position)));
-    for (account, objects) in &round.digests {
-        let objects = Vec::from_iter(objects.iter().cloned());
-        let digest =
-            |part: &[String]| OutboxItem::Digest { account: account.to_string(), objects: part.to_vec(), since: now };
-        items.extend(objects.chunks(OBJECTS_PER_DIGEST).map(digest));
-    }
-    state.extend((!items.is_empty() && !page.more).then(|| row(LAST_ROUND, &now)));
-    state.extend((round.embargoed != before).then(|| row(EMBARGOED, &round.embargoed)));
     page.commit(items, state)
 }
 
-impl DigestRound<'_> {
-    fn has_address(&self, id: &AccountId) -> bool {
-        self.only.is_some() || self.channel.sources.concerns.accounts().get(id).is_some_and(|it| it.email.is_some())
+/// Returns the one constituent that the channel serves, or `None` if it serves all.
+fn resolve_configured_account(channel: &Channel) -> Result<Option<AccountId>, ServiceError> {
+    let Some(id) = channel.config.account.as_deref() else { return Ok(None) };
+    match channel.sources.concerns.account(id) {
+        Some(account) => Ok(Some(account.id)),
+        None => Err(ServiceError::usage(format!("`account`: there is no account `{id}`"))),
+    }
+}
+
+impl<'a> DigestRound<'a> {
+    fn add_ended_embargoes(
+        &mut self,
+        embargoes: &BTreeMap<String, PendingEmbargo<String>>,
+        now: u64,
+    ) -> Result<(), ServiceError> {
+        for (id, embargo) in embargoes.iter().filter(|(_, embargo)| embargo.ends <= now) {
+            self.embargoed.remove(id);
+            let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
+            if let Some(live) = self.channel.sources.access.live_version(&uuid)? {
+                self.add_version(&live.handle, embargo.told.clone())?;
+            }
+        }
+        Ok(())
     }
 
-    /// Adds a version to the digest of each concerned account that is not yet in `told`.
-    fn add(&mut self, handle: &ObjectHandle, mut told: BTreeSet<String>) -> Result<(), ServiceError> {
+    /// Adds newly stored versions up to the limits of a round. Returns the last page read, which is not yet committed.
+    fn add_feed_changes(&mut self) -> Result<FeedPage<'a>, ServiceError> {
+        let mut page = FeedPage::read(self.channel, POSITION)?;
+        for number in 1.. {
+            for handle in &page.stored {
+                self.add_version(handle, BTreeSet::new())?;
+            }
+            if number == PAGES_MAX || self.pairs >= PAIRS_MAX || !page.turn()? {
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    /// Adds the CVEs that were newly listed as exploited. Returns the position to store, if it has moved.
+    fn add_exploited_vulnerabilities(&mut self) -> Result<Option<StateRow>, ServiceError> {
+        let position = self.channel.outbox.state::<u64>(EXPLOITED)?;
+        let news = self.channel.sources.concerns.exploited_news(position)?;
+        for (id, cves) in news.accounts {
+            if self.only.is_none_or(|only| only == id) && self.has_address(&id) {
+                self.digests.entry(id).or_default().extend(cves);
+            }
+        }
+
+        if position == Some(news.position) {
+            return Ok(None);
+        }
+        Ok(Some(row(EXPLOITED, &news.position)))
+    }
+
+    fn to_outbox_items(&self, now: u64) -> Vec<OutboxItem> {
+        let mut items = Vec::new();
+        for (account, objects) in &self.digests {
+            for part in Vec::from_iter(objects.iter().cloned()).chunks(OBJECTS_PER_DIGEST) {
+                items.push(OutboxItem::Digest { account: account.to_string(), objects: part.to_vec(), since: now });
+            }
+        }
+        items
+    }
+
+    fn has_address(&self, id: &AccountId) -> bool {
+        self.only.is_some()
+            || self.channel.sources.concerns.accounts().get(id).is_some_and(|account| account.email.is_some())
+    }
+
+    /// Adds a version to the digest of each concerned account that is not yet in `notified`.
+    fn add_version(&mut self, handle: &ObjectHandle, mut notified: BTreeSet<String>) -> Result<(), ServiceError> {
         let sources = &self.channel.sources;
         let uuid = handle.object.uuid;
         let concerned = sources.concerns.accounts_to_notify(handle, self.only)?;
         for id in concerned {
-            if self.has_address(&id) && told.insert(id.to_string()) {
+            if self.has_address(&id) && notified.insert(id.to_string()) {
                 self.digests.entry(id).or_default().insert(uuid.hyphenated());
                 self.pairs += 1;
             }
         }
         if let Some(end) = sources.access.live_version(&uuid)?.and_then(|live| live.embargo_ends) {
-            self.embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: end.0, told });
+            self.embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: end.0, told: notified });
         }
         Ok(())
     }

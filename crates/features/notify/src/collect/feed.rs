@@ -35,10 +35,14 @@ impl<'a> FeedPage<'a> {
     /// Reads the page after the stored position `name`. A new position starts where the channel was opened, to skip history.
     pub(super) fn read(channel: &'a Channel, name: &'static str) -> Result<Self, ServiceError> {
         let access = &channel.sources.access;
-        let position = channel.outbox.state::<String>(name)?.map_or(Ok(None), |text| access.decode_cursor(&text))?;
+        let position = match channel.outbox.state::<String>(name)? {
+            Some(text) => access.decode_cursor(&text)?,
+            None => None,
+        };
+
         let mut feed = access.feed(position.unwrap_or(channel.opened_at), PAGE);
         let page = feed.next_page()?;
-        let next = (position != Some(page.next)).then(|| access.encode_cursor(page.next)).transpose()?;
+        let next = if position == Some(page.next) { None } else { Some(access.encode_cursor(page.next)?) };
         Ok(Self { channel, name, next, feed, more: page.more, stored: news(channel, page)? })
     }
 

@@ -29,7 +29,9 @@ pub(crate) async fn run(slot: &ChannelSlot, stop: &CancellationToken) {
     while run_until_replaced(slot.current(), stop).await {}
 }
 
-/// Returns whether the channel was replaced. All tasks have stopped by then, so old and new tasks never share state.
+/// Runs a channel's collectors until the hub stops, a collector panics, or a subscription change replaces the
+/// channel. Returns whether it was replaced. All tasks have stopped by then, so old and new tasks never share
+/// state.
 async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
     tasks.spawn_boxed(arrivals(channel.clone()));
@@ -39,18 +41,24 @@ async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> 
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
         tasks.spawn_boxed(conditions(channel.clone(), topic));
     }
-    // Tasks of topics that a channel does not subscribe to end at once.
-    let failure = async {
-        while let Some(ended) = tasks.join_next().await {
-            if let Err(error) = ended {
-                return tracing::error!(%error, "a notification task failed");
+
+    // Only a failed task ends this: the tasks of topics without a subscription return at once.
+    let first_failure = async {
+        while let Some(result) = tasks.join_next().await {
+            if let Err(error) = result {
+                tracing::error!(%error, "a notification task failed");
+                return;
             }
         }
         std::future::pending().await
     };
-    let ended = stop.run_until_cancelled(channel.replaced.run_until_cancelled(failure)).await;
+
+    // `run_until_cancelled` gives `None` if its token was cancelled first.
+    let until_replaced = channel.replaced.run_until_cancelled(first_failure);
+    let was_replaced = matches!(stop.run_until_cancelled(until_replaced).await, Some(None));
+
     tasks.shutdown().await;
-    matches!(ended, Some(None))
+    was_replaced
 }
 
 /// Collects alerts, early warnings and requests as soon as they are stored.

@@ -22,10 +22,12 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
     let mut escalations = channel.sources.alerts.escalations(&channel.sources.listing_reader())?;
     escalations.retain(|one| one.entry.alert.as_ref().is_none_or(|alert| channel.config.selects(alert)));
     let current: BTreeSet<_> = escalations.into_iter().map(|one| (one.entry.acknowledge_by, one.entry.id)).collect();
+
     let before: Option<BTreeSet<(Option<u64>, String)>> = channel.outbox.state(OVERDUE)?;
     if before.as_ref() == Some(&current) {
         return Ok(());
     }
+
     // A new channel does not report deadlines that passed before it was opened.
     let new = current.iter().filter(|one| match &before {
         Some(before) => !before.contains(*one),
@@ -40,6 +42,7 @@ pub(super) fn conditions(channel: &Channel, topic: NotificationTopic) -> Result<
     let name = format!("state/{topic}");
     let now = channel.sources.hub.now().0;
     let before: BTreeMap<String, ConditionState> = channel.outbox.state(&name)?.unwrap_or_default();
+
     let mut after = BTreeMap::new();
     let mut keys = Vec::new();
     for condition in channel.sources.conditions.current(topic)? {
@@ -51,6 +54,7 @@ pub(super) fn conditions(channel: &Channel, topic: NotificationTopic) -> Result<
         }
         after.insert(condition.key, progress);
     }
+
     if after == before {
         return Ok(());
     }

@@ -20,37 +20,39 @@ const OBJECTS_PER_NOTICE: usize = 100;
 /// The collector pauses at this backlog. It keeps its feed position, so nothing is lost.
 const BACKLOG_MAX: u64 = 10_000;
 
-/// Handles one page of the feed; returns whether there are more.
+/// Queues notices for the objects in one page of the change feed that contain a watched value. Returns whether
+/// there are more pages.
 pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     if !channel.config.wants(NotificationTopic::Watch) {
         forget(channel, EMBARGOED)?;
         return forget(channel, POSITION);
     }
+
+    // Pause while the outbox is full. The feed position stays, so nothing is lost.
     if channel.outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
+
     let sources = &channel.sources;
     let page = FeedPage::read(channel, POSITION)?;
-    let before: BTreeMap<String, PendingEmbargo<usize>> = channel.outbox.state(EMBARGOED)?.unwrap_or_default();
-    let mut embargoed = before.clone();
-    let mut handles = Vec::new();
-    if !page.stored.is_empty() {
-        // Use the index to avoid opening objects that cannot match.
-        let mut candidates = sources.access.candidates_each(&sources.terms.concat())?;
-        candidates.retain(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()));
-        let is_candidate = |handle: &&ObjectHandle| {
-            candidates.iter().any(|ids| ids.as_ref().is_none_or(|ids| ids.contains(&handle.object.uuid)))
-        };
-        handles.extend(page.stored.iter().filter(is_candidate).cloned());
-    }
+    let embargoed_before: BTreeMap<String, PendingEmbargo<usize>> =
+        channel.outbox.state(EMBARGOED)?.unwrap_or_default();
+    let mut embargoed = embargoed_before.clone();
+    let mut handles = select_candidates(sources, &page.stored)?;
+
+    // The feed does not report the end of an embargo, so such objects are looked up again.
     let reader = sources.reader();
     let now = sources.hub.now().0;
-    for (id, _) in before.iter().filter(|(_, embargo)| embargo.ends <= now) {
-        match ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |uuid| reader.current(&uuid))? {
-            Some(handle) => handles.push(handle),
-            None => drop(embargoed.remove(id)),
+    for (id, _) in embargoed_before.iter().filter(|(_, embargo)| embargo.ends <= now) {
+        if let Ok(uuid) = ObjectUuid::parse_hyphenated(id)
+            && let Some(handle) = reader.current(&uuid)?
+        {
+            handles.push(handle);
+        } else {
+            embargoed.remove(id);
         }
     }
+
     let mut objects = Vec::new();
     for handle in &handles {
         let id = handle.object.uuid.hyphenated();
@@ -58,8 +60,28 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
             objects.push(id);
         }
     }
-    let items = objects.chunks(OBJECTS_PER_NOTICE).map(|objects| OutboxItem::Watched { objects: objects.to_vec() });
-    page.commit(items.collect(), Vec::from_iter((embargoed != before).then(|| row(EMBARGOED, &embargoed))))
+
+    let items = objects.chunks(OBJECTS_PER_NOTICE).map(|chunk| OutboxItem::Watched { objects: chunk.to_vec() });
+    let mut state = Vec::new();
+    if embargoed != embargoed_before {
+        state.push(row(EMBARGOED, &embargoed));
+    }
+    page.commit(items.collect(), state)
+}
+
+/// Uses the index to leave out the objects that cannot match, so that they need not be opened.
+fn select_candidates(sources: &ChannelSources, stored: &[ObjectHandle]) -> Result<Vec<ObjectHandle>, ServiceError> {
+    if stored.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    // One set of objects for each term. `None` means that any object may match it.
+    let mut candidates = sources.access.candidates_each(&sources.terms.concat())?;
+    candidates.retain(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()));
+    let is_candidate = |handle: &&ObjectHandle| {
+        candidates.iter().any(|ids| ids.as_ref().is_none_or(|ids| ids.contains(&handle.object.uuid)))
+    };
+    Ok(stored.iter().filter(is_candidate).cloned().collect())
 }
 
 /// Whether this version adds a watched value to the object, so that an event that is edited daily is reported only once. Keeps the
@@ -70,25 +92,39 @@ fn adds_watched_value(
     handle: &ObjectHandle,
     embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
 ) -> Result<bool, ServiceError> {
-    let watched_in = |handle: &ObjectHandle| -> Result<BTreeSet<usize>, ServiceError> {
-        let object = reader.open_superseded(handle)?;
-        Ok(object.iter().flat_map(|object| sources.watched_positions(object)).collect())
-    };
     let uuid = &handle.object.uuid;
+
     // Check the embargo first, so that one that ends during the read is not missed.
-    let ends = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
-    let found = watched_in(handle)?;
-    let earlier = match ends {
-        Some(ends) => embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: ends.0, told: found.clone() }),
+    let embargo_end = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
+    let found = find_watched_in_version(sources, reader, handle)?;
+    let earlier_embargo = match embargo_end {
+        Some(embargo_end) => {
+            embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: embargo_end.0, told: found.clone() })
+        }
         None => embargoed.remove(&uuid.hyphenated()),
     };
     if found.is_empty() {
         return Ok(false);
     }
-    if let Some(earlier) = earlier {
-        return Ok(!found.is_subset(&earlier.told));
+
+    // Under an embargo, compare with what was visible at the last check.
+    if let Some(earlier_embargo) = earlier_embargo {
+        return Ok(!found.is_subset(&earlier_embargo.told));
     }
+
+    // Otherwise, compare with the previous version.
     let versions = reader.versions(uuid)?;
     let previous = versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
-    Ok(!found.is_subset(&previous.map(watched_in).transpose()?.unwrap_or_default()))
+    let Some(previous) = previous else { return Ok(true) };
+    Ok(!found.is_subset(&find_watched_in_version(sources, reader, previous)?))
+}
+
+/// Returns the watch list positions of the values in the visible part of a version.
+fn find_watched_in_version(
+    sources: &ChannelSources,
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+) -> Result<BTreeSet<usize>, ServiceError> {
+    let object = reader.open_superseded(handle)?;
+    Ok(object.map(|object| sources.watched_positions(&object)).unwrap_or_default())
 }

@@ -15,54 +15,72 @@ use crate::notice::Notice;
 use crate::outbox::OutboxItem;
 use crate::sources::ChannelSources;
 
-/// Returns `None` if the item's subject has since been withdrawn, hidden, superseded or resolved.
+/// Reads what an outbox item refers to, and composes its notice. Returns `None` if that has since been withdrawn,
+/// hidden, superseded or resolved.
 pub(crate) fn compose(
     config: &ChannelConfig,
     sources: &ChannelSources,
     item: &OutboxItem,
 ) -> Result<Option<Notice>, ServiceError> {
     let hub = sources.hub.name();
-    Ok(match item {
-        // Skip a superseded version of the alert, because the newer one has its own outbox item.
-        OutboxItem::Alert { id, version } => sources
-            .alert(id)?
-            .filter(|entry| entry.version == *version)
-            .map(|entry| alert::arrived(config, &hub, &entry)),
+
+    match item {
+        OutboxItem::Alert { id, version } => {
+            // Skip a superseded version of the alert, because the newer one has its own outbox item.
+            let entry = sources.alert(id)?.filter(|entry| entry.version == *version);
+            Ok(entry.map(|entry| alert::arrived(config, &hub, &entry)))
+        }
         OutboxItem::Overdue { id } => {
             let escalations = sources.alerts.escalations(&sources.listing_reader())?;
-            escalations.iter().find(|one| one.entry.id == *id).map(|one| alert::overdue(config, &hub, one))
+            let escalation = escalations.iter().find(|escalation| escalation.entry.id == *id);
+            Ok(escalation.map(|escalation| alert::overdue(config, &hub, escalation)))
         }
-        OutboxItem::Message { id, stored } => sources.message(id, *stored)?.map(|entry| message(config, &hub, &entry)),
-        OutboxItem::Watched { objects } => watched::matches(config, sources, objects)?,
-        OutboxItem::Digest { account, objects, since } => digest::digest(config, sources, (account, objects, *since))?,
+        OutboxItem::Message { id, stored } => {
+            let Some(entry) = sources.message(id, *stored)? else { return Ok(None) };
+            Ok(Some(message(config, &hub, &entry)))
+        }
+        OutboxItem::Watched { objects } => watched::matches(config, sources, objects),
+        OutboxItem::Digest { account, objects, since } => digest::digest(config, sources, account, objects, *since),
         OutboxItem::Conditions { topic, keys } => {
-            let current = sources.conditions.current(*topic)?;
-            let texts: Vec<String> =
-                current.iter().filter(|one| keys.contains(&one.key)).map(|one| clean(&one.text)).collect();
-            (!texts.is_empty()).then(|| conditions(config, &hub, *topic, &texts))
+            // Report only the queued conditions that still hold.
+            let mut texts = Vec::new();
+            for condition in sources.conditions.current(*topic)? {
+                if keys.contains(&condition.key) {
+                    texts.push(clean(&condition.text));
+                }
+            }
+            if texts.is_empty() {
+                return Ok(None);
+            }
+
+            Ok(Some(conditions(config, &hub, *topic, &texts)))
         }
-    })
+    }
 }
 
+/// Composes the notice for another hub's request, answer or report. Its text is left out above the channel's TLP
+/// ceiling.
 fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
-    let what = match entry.kind {
+    let kind = match entry.kind {
         MessageKind::Answer => "Answer",
         MessageKind::FalsePositive => "False-positive report",
         _ => "Request for information",
     };
-    let mut notice = Notice::new(hub, NotificationTopic::Requests, entry.tlp, what);
+    let mut notice = Notice::new(hub, NotificationTopic::Requests, entry.tlp, kind);
     notice.id = Some(entry.id.clone());
     notice.is_exercise = entry.message.as_ref().is_some_and(|message| message.exercise);
-    match entry.message.as_ref().filter(|_| entry.tlp <= config.ceiling) {
-        Some(message) => {
-            notice.heading = format!("{what} from {}", alert::country(&entry.from));
+
+    match &entry.message {
+        Some(message) if entry.tlp <= config.ceiling => {
+            notice.heading = format!("{kind} from {}", alert::country(&entry.from));
             notice.fact("About", entry.about.as_deref().unwrap_or_default());
             notice.fact("Unit", message.unit.as_deref().unwrap_or_default());
             notice.quote(&message.text);
             notice.content = json!({ "from": entry.from, "message": message });
         }
-        None => notice.withhold(),
+        _ => notice.withhold(),
     }
+
     notice.say(format!("Read it in the console, or with: cresset alert messages {}", entry.id));
     notice
 }
@@ -73,6 +91,7 @@ fn conditions(config: &ChannelConfig, hub: &str, topic: NotificationTopic, texts
         NotificationTopic::Expiry => "Keys or certificates expire soon",
         _ => "Hubs are disconnected",
     };
+
     let mut notice = Notice::new(hub, topic, Tlp::Green, heading);
     if notice.tlp <= config.ceiling {
         notice.list(texts);

@@ -20,16 +20,21 @@ pub(super) fn matches(
     let mut content = Vec::new();
     let mut labels = Vec::new();
     let mut are_exercises = true;
+
     for id in ids {
-        let Some(object) = ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| reader.get(&id))? else { continue };
+        // The object may have been withdrawn, hidden or changed since it was queued.
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
+        let Some(object) = reader.get(&uuid)? else { continue };
         let values = Vec::from_iter(sources.watched_in(&object));
         if values.is_empty() {
             continue;
         }
+
         let tlp = object.grant().strictest_tlp();
         let is_exercise = object.grant().shows_exercise();
         are_exercises &= is_exercise;
         labels.push(tlp);
+
         let object_line = format!("{id} ({tlp}{})", if is_exercise { ", EXERCISE" } else { "" });
         if tlp > config.ceiling {
             lines.push(format!("{object_line}: this channel does not carry its content"));
@@ -37,22 +42,26 @@ pub(super) fn matches(
         }
         let title = reader.describe(object.handle(), object.grant())?.title.unwrap_or_default();
         lines.push(format!("{object_line}: {}\n    matches {}", inert(title), inert(&values.join(", "))));
-        content
-            .push(json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values }));
+        let entry = json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values });
+        content.push(entry);
     }
-    let shown = labels.iter().copied().filter(|tlp| *tlp <= config.ceiling).max();
-    let Some(tlp) = shown.or(labels.iter().copied().max()) else { return Ok(None) };
+
+    // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
+    let carried_tlp = labels.iter().copied().filter(|tlp| *tlp <= config.ceiling).max();
+    let Some(content_tlp) = carried_tlp.or(labels.iter().copied().max()) else { return Ok(None) };
+    // The watch list is not public, even if the object is.
+    let notice_tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
+
     let heading = match lines.len() {
         1 => "A watched value was reported".to_owned(),
         count => format!("Watched values were reported in {count} objects"),
     };
-    // The watch list is not public, even if the object is.
-    let mut notice =
-        Notice::new(&sources.hub.name(), NotificationTopic::Watch, tlp.max(Tlp::Green.min(config.ceiling)), heading);
-    (notice.is_exercise, notice.is_withheld) = (are_exercises, shown.is_none());
+    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Watch, notice_tlp, heading);
+    notice.is_exercise = are_exercises;
+    notice.is_withheld = carried_tlp.is_none();
     notice.list(&lines);
     notice.say("Read it in the console, or with: cresset show UUID");
-    if shown.is_some() {
+    if !notice.is_withheld {
         notice.content = json!({ "objects": content });
     }
     Ok(Some(notice))

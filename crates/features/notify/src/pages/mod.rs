@@ -80,29 +80,34 @@ async fn show(State(notifier): Service, viewer: Viewer, Path(name): Path<String>
     render(&ChannelPage { done, ..ChannelPage::new(&notifier, &viewer, &name)? })
 }
 
+/// Handles a channel's form: saves or resets the subscription, or sends a test message. Shows the form again after
+/// an error.
 async fn act(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, form: Form) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
     let mut page = ChannelPage::new(&notifier, &viewer, &name)?;
+
     let action = fields.text("action").to_owned();
-    let wanted = match action.as_str() {
+    let new_subscription = match action.as_str() {
         "save" => Some(read(&mut fields)),
         "reset" => None,
         "test" => {
             let status = notifier.test(&name).await?;
             let Some(error) = status.target.error.clone() else { return finish(&name, &action) };
+
             page.form.reject("", format!("The test message was not accepted: {error}"));
             page.channel = ChannelRow::new(status, &viewer);
             return render_with(page.form.status(), &page);
         }
         _ => return Err(PageError::bad_request("Choose whether to save, reset or test the subscription.")),
     };
+
     if fields.is_valid() {
-        let by = viewer.account.id;
+        let operator = viewer.account.id;
         let channel = name.clone();
-        let change = move || match wanted {
-            Some(subscription) => Ok(notifier.subscribe(&channel, subscription, &by)),
-            None => Ok(notifier.reset(&channel, &by)),
+        let change = move || match new_subscription {
+            Some(subscription) => Ok(notifier.subscribe(&channel, subscription, &operator)),
+            None => Ok(notifier.reset(&channel, &operator)),
         };
         match viewer.blocking(change).await? {
             Ok(()) => return finish(&name, &action),
@@ -110,6 +115,7 @@ async fn act(State(notifier): Service, viewer: Viewer, Path(name): Path<String>,
             Err(SubscribeError::Service(error)) => return Err(error.into()),
         }
     }
+
     render_with(fields.status(), &ChannelPage { form: fields, ..page })
 }
 
@@ -128,10 +134,13 @@ fn read(form: &mut FormFields) -> Subscription {
         }
     }
     let severity = form.parse("severity", |name| Severity::from_name(name).ok_or("unknown severity"));
+
     let mut seen = BTreeSet::new();
     let values = form.text("watch").lines().map(str::trim).filter(|line| !line.is_empty() && seen.insert(*line));
     let watch: Vec<String> = values.map(str::to_owned).collect();
-    topics.extend((!watch.is_empty()).then_some(NotificationTopic::Watch));
+    if !watch.is_empty() {
+        topics.insert(NotificationTopic::Watch);
+    }
     Subscription { topics, severity, sectors: form.all("sectors"), watch }
 }
 
@@ -161,6 +170,7 @@ impl ChannelPage {
         let subscription = notifier.subscription(name)?;
         let topics = NotificationTopic::ADJUSTABLE.into_iter().filter(|topic| *topic != NotificationTopic::Watch);
         let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity)));
+
         Ok(Self {
             page: viewer.page(SUBSCRIPTIONS, name),
             channel,
@@ -182,10 +192,12 @@ impl ChannelRow {
             (None, Some(_)) => (StatusTone::Ok, "Working"),
             (None, None) => (StatusTone::Idle, "Not used yet"),
         };
+
         let severity = status.severity.map(|severity| format!("{} and above", text::label(severity)));
         let sectors = status.sectors.iter().map(sector_name);
         let accounts = viewer.context().accounts.snapshot();
         let changer = status.changed.as_ref().and_then(|change| accounts.get(&AccountId::parse(&change.account)?));
+
         Self {
             tone,
             state,

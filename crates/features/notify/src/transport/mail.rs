@@ -81,7 +81,8 @@ impl Mailer {
         self.route.to.iter().map(|mailbox| mailbox.email.to_string()).collect()
     }
 
-    /// Uses one SMTP session per recipient, so that an unknown mailbox does not block the others.
+    /// Mails a notice to one recipient. Each gets its own SMTP session, so that an unknown mailbox does not block
+    /// the others.
     pub(super) async fn send(
         self: &Arc<Self>,
         recipient: &str,
@@ -90,13 +91,20 @@ impl Mailer {
     ) -> Result<(), DeliveryError> {
         let Self { route, egress, .. } = &**self;
         let mut addresses = egress.allow_list.resolve(&route.host, route.port).await?;
-        addresses.retain(|address| route.security != SmtpSecurity::None || address.ip().is_loopback());
-        let message = self.message(recipient, delivery, notice);
-        let message = message.ok_or_else(|| Rejected(format!("cannot compose a mail to {recipient}")))?;
+        if route.security == SmtpSecurity::None {
+            // Unencrypted mail must not leave this machine, whatever the name resolves to.
+            addresses.retain(|address| address.ip().is_loopback());
+        }
+
+        let Some(message) = self.message(recipient, delivery, notice) else {
+            return Err(Rejected(format!("cannot compose a mail to {recipient}")));
+        };
         let login = match &self.login {
             Some(login) => Some(login.sasl().await?),
             None => None,
         };
+
+        // The SMTP client blocks, so the session runs on another thread.
         let mailer = self.clone();
         let recipient = recipient.to_owned();
         let session = cresset_tasks::spawn_blocking(move || {
@@ -109,6 +117,7 @@ impl Mailer {
             connection.abort();
             Ok::<_, DeliveryError>(())
         });
+
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
         outcome.map_err(|error| Unavailable(error.to_string()))?
     }
@@ -116,6 +125,7 @@ impl Mailer {
     fn message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
         let MailRoute { from, to, .. } = &self.route;
         let envelope = Envelope::new(Some(from.email.clone()), vec![recipient.parse::<Address>().ok()?]).ok()?;
+
         // RFC 3834: out-of-office replies are not wanted.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         let builder = Message::builder()
@@ -126,6 +136,7 @@ impl Mailer {
             .header(ContentType::TEXT_PLAIN)
             .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("MIME-Version"), "1.0".to_owned()))
             .raw_header(automatic);
+
         let body = format!("{}\n\n{}\n\n-- \nCresset at {}\n", notice.headline(), notice.body(), notice.hub);
         let to = match &notice.to {
             Some(own) => vec![Mailbox::new(None, own.parse().ok()?)],
@@ -134,25 +145,32 @@ impl Mailer {
         to.into_iter().fold(builder, |builder, mailbox| builder.to(mailbox)).body(body).ok()
     }
 
-    /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.
+    /// Opens an SMTP session and signs in. Blocks. Fails if the server does not offer STARTTLS: there is no
+    /// fallback to plain text.
     fn connect(&self, addresses: &[SocketAddr], login: Option<SaslLogin>) -> Result<SmtpConnection, DeliveryError> {
         let Self { route, egress, tls, .. } = self;
-        let failed = |step: &str, error: SmtpError| {
+        let step_error = |step: &str, error: SmtpError| {
             Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
         };
+
         let hello = ClientId::Domain(route.from.email.domain().to_owned());
-        let implicit = tls.as_ref().filter(|_| route.security == SmtpSecurity::Tls);
-        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit, None)
-            .map_err(|error| failed("connecting to", error))?;
-        if let Some(tls) = tls.as_ref().filter(|_| route.security == SmtpSecurity::Starttls) {
-            connection.starttls(tls, &hello).map_err(|error| failed("STARTTLS with", error))?;
+        let implicit_tls = if route.security == SmtpSecurity::Tls { tls.as_ref() } else { None };
+        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)
+            .map_err(|error| step_error("connecting to", error))?;
+        if route.security == SmtpSecurity::Starttls
+            && let Some(tls) = tls
+        {
+            connection.starttls(tls, &hello).map_err(|error| step_error("STARTTLS with", error))?;
         }
+
+        // The handshake accepts any certificate, so the server is authenticated here, before a password is sent.
         if tls.is_some() {
-            let chain = connection.certificate_chain().map_err(|error| failed("TLS with", error))?;
+            let chain = connection.certificate_chain().map_err(|error| step_error("TLS with", error))?;
             egress.verify_server(&route.host, chain)?;
         }
+
         if let Some((mechanisms, credentials)) = login {
-            connection.auth(mechanisms, &credentials).map_err(|error| failed("signing in at", error))?;
+            connection.auth(mechanisms, &credentials).map_err(|error| step_error("signing in at", error))?;
         }
         Ok(connection)
     }

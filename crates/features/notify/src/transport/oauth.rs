@@ -46,6 +46,7 @@ impl TokenSource {
         if let Some((token, _)) = current.filter(|(_, renewal)| now < *renewal) {
             return Ok(token);
         }
+
         let failed = |reason: String| DeliveryError::Unavailable(format!("`token_url` gives no token: {reason}"));
         let (token, lifetime_s) = self.fetch().await.map_err(failed)?;
         let renewal = now + Duration::from_secs(lifetime_s.min(LIFETIME_MAX_S).saturating_sub(RENEWAL_MARGIN_S));
@@ -60,16 +61,19 @@ impl TokenSource {
         let response = response.map_err(|error| error.problem().one_line())?;
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let text = |name: &str| body.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+
         if !response.status.is_success() {
             // Only the error code, because the description may quote the secret.
             let is_plain = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
             let code: String = text("error").chars().take_while(is_plain).take(ERROR_CODE_CHARS_MAX).collect();
             return Err(format!("HTTP {} {code}", response.status).trim_end().to_owned());
         }
+
         let token = text("access_token");
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("the response has no valid `access_token`".to_owned());
         }
+
         // Some servers send the number as a string.
         let lifetime_s = body.get("expires_in").and_then(Value::as_u64).or_else(|| text("expires_in").parse().ok());
         Ok((token, lifetime_s.unwrap_or(0)))

@@ -8,18 +8,22 @@ use crate::notice::Notice;
 const TEXT_CHARS_MAX: usize = 3_500;
 const LINES_MAX: usize = 80;
 
-/// Uses text runs only, because a `TextBlock` would render Markdown.
+/// Builds a Teams message with the notice as an Adaptive Card. Uses text runs only, because a `TextBlock` would
+/// render Markdown.
 pub(super) fn message(notice: &Notice) -> Value {
     let headline = json!({ "type": "TextRun", "text": plain(&notice.headline()), "weight": "Bolder" });
     let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
-    for paragraph in plain(&notice.short_body(TEXT_CHARS_MAX, LINES_MAX)).split("\n\n") {
-        // Clients differ in how they show a line break within a run.
+
+    let body = plain(&notice.short_body(TEXT_CHARS_MAX, LINES_MAX));
+    for paragraph in body.split("\n\n") {
+        // Each line gets its own block, because clients differ in how they show a line break within a run.
         for (number, line) in paragraph.lines().enumerate() {
             let spacing = if number == 0 { "Default" } else { "None" };
             let run = json!({ "type": "TextRun", "text": line });
             blocks.push(json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] }));
         }
     }
+
     json!({
         "type": "message",
         "attachments": [{

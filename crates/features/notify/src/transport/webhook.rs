@@ -41,17 +41,21 @@ impl Webhook {
             OutboundError::Proxy(_) => config.unusable("proxy", &error),
             _ => config.unusable("url", &error),
         })?;
+
         let key = config.key_file.as_deref().map(|file| read_key(config, file)).transpose()?;
         let path = url.path().strip_prefix('/').unwrap_or_default().to_owned();
         let format = config.format.unwrap_or_default();
         Ok(Self { remote, path, query: url.query().map(str::to_owned), format, key })
     }
 
+    /// Posts a notice, signed if the channel has a key. `delivery` is the same in every attempt, so that the
+    /// receiver can drop repeats.
     pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), DeliveryError> {
         let body = match self.format {
             WebhookFormat::Json => body(notice).to_string(),
             WebhookFormat::Teams => teams::message(notice).to_string(),
         };
+
         let now = jiff::Timestamp::now().as_second();
         let mut request = self
             .remote
@@ -63,12 +67,14 @@ impl Webhook {
         if let Some(key) = &self.key {
             request = request.header("webhook-signature", signature(key, delivery, now, &body));
         }
+
         // Only the status counts. A failure to read the body would repeat a notice that has arrived.
         let response = self.remote.send_ignoring_body(request.body(body)).await?;
         // Do not quote the redirect target, which usually contains the secret path.
         if response.redirect().is_some() {
             return Err(Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
         }
+
         let status = response.status;
         match status {
             status if status.is_success() => Ok(()),
