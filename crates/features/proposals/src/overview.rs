@@ -45,6 +45,8 @@ pub(crate) struct CertificateExpiry {
 }
 
 impl ProposalOverview {
+    /// Summarises the open requests and proposals. `import_error` is why a fully signed roster could not be
+    /// imported.
     pub(crate) fn new(
         parts: &OpenParts,
         roster: &VerifiedRoster,
@@ -52,31 +54,43 @@ impl ProposalOverview {
         is_isolated: bool,
         now: UnixSeconds,
     ) -> Self {
-        let certificates = roster.active_hubs().map(|hub| CertificateExpiry {
-            hub: format!("{} {}", hub.country, hub.domain),
-            expires: parts.certificates.get(&hub.id).map(|slot| slot.value.0),
-        });
-        let mut certificates: Vec<_> = certificates.collect();
+        let mut certificates = Vec::new();
+        for hub in roster.active_hubs() {
+            let expires = parts.certificates.get(&hub.id).map(|slot| slot.value.0);
+            certificates.push(CertificateExpiry { hub: format!("{} {}", hub.country, hub.domain), expires });
+        }
         certificates.sort_by(|a, b| a.hub.cmp(&b.hub));
-        let warnings = [import_error, (parts.proposals.len() > 1).then_some(RIVALS), is_isolated.then_some(ISOLATED)];
+
+        let mut warnings = Vec::new();
+        if let Some(error) = import_error {
+            warnings.push(error.to_owned());
+        }
+        if parts.proposals.len() > 1 {
+            warnings.push(RIVALS.to_owned());
+        }
+        if is_isolated {
+            warnings.push(ISOLATED.to_owned());
+        }
+
         Self {
             roster_version: roster.version().0,
             roster_expires: roster.body().expires.0,
             waiting: waiting(parts, roster, now),
             certificates,
-            warnings: warnings.into_iter().flatten().map(str::to_owned).collect(),
+            warnings,
         }
     }
 }
 
+/// Lists the open proposals, admissions and renewals, each with the officers who can take its next step.
 fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
     let quorum = roster.body().quorum as usize;
-    let except = |roles: &[String]| -> Vec<String> {
-        let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
-        officers.filter(|role| !roles.contains(role)).collect()
-    };
+
+    // An officer can sign only one proposal.
     let signatures = parts.proposals.keys().flat_map(|digest| parts.signatures_of(*digest));
-    let free_to_sign = except(&Vec::from_iter(signatures.map(|signature| signature.role.clone())));
+    let all_signers = Vec::from_iter(signatures.map(|signature| signature.role.clone()));
+    let free_to_sign = list_officers_except(roster, &all_signers);
+
     let mut items = Vec::new();
     for (digest, slot) in &parts.proposals {
         let signers: Vec<_> = parts.signatures_of(*digest).map(|signature| signature.role.as_str()).collect();
@@ -88,22 +102,27 @@ fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<
             expires: None,
         });
     }
+
+    // An admission needs a quorum of approvals first, and then a signed roster.
     for (digest, slot) in &parts.requests {
         let rejected = parts.decided_by(digest, ApprovalVerdict::Reject);
         let approved = parts.decided_by(digest, ApprovalVerdict::Approve);
         let (state, who) = if !rejected.is_empty() {
             (format!("rejected by {}", rejected.join(", ")), Vec::new())
         } else if approved.len() < quorum {
-            (format!("approved by {} ({} of {quorum})", approved.join(", "), approved.len()), except(&approved))
+            let undecided = list_officers_except(roster, &approved);
+            (format!("approved by {} ({} of {quorum})", approved.join(", "), approved.len()), undecided)
         } else {
             (format!("approved by {}; needs a signed roster", approved.join(", ")), free_to_sign.clone())
         };
         items.push(request_item("Admission", &slot.value, state, who));
     }
+
     for slot in parts.renewals.values() {
         items.push(request_item("New keys", &slot.value, "needs a signed roster".to_owned(), free_to_sign.clone()));
     }
-    // Any other change renews the roster too.
+
+    // Any other change renews the roster too, so a renewal is listed only if nothing else is pending.
     let expires = roster.body().expires;
     let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.notice_days() * DAY_SECONDS;
     if is_due && items.iter().all(|item| item.who.is_empty()) && parts.proposals.is_empty() {
@@ -116,6 +135,11 @@ fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<
         });
     }
     items
+}
+
+fn list_officers_except(roster: &VerifiedRoster, roles: &[String]) -> Vec<String> {
+    let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
+    officers.filter(|role| !roles.contains(role)).collect()
 }
 
 fn request_item(title: &str, request: &RequestSummary, state: String, who: Vec<String>) -> WaitingItem {

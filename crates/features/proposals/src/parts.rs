@@ -63,20 +63,30 @@ impl OpenParts {
             let limit = capacity(kind, verifier.snapshot.roster.body());
             let mut new = offered.iter().filter(|part| part.kind == kind && !known.contains(&PartDigest::of(part)));
             for part in new.by_ref().take(limit) {
-                refusals.extend(self.add(part, verifier).err().map(|refusal| refusal.to_string()));
+                if let Err(refusal) = self.add(part, verifier) {
+                    refusals.push(refusal.to_string());
+                }
             }
-            refusals.extend(new.next().map(|_| format!("more than {limit} new parts of kind {}", kind.0)));
+            if new.next().is_some() {
+                refusals.push(format!("more than {limit} new parts of kind {}", kind.0));
+            }
         }
+
         self.prune();
         refusals
     }
 
+    /// Verifies a part and stores it in its slot. It replaces the part in that slot only if it is newer, so a
+    /// replay changes nothing.
     fn add(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
         let bytes = part.bytes.as_slice();
         match part.kind {
             PartKind::DECISION => {
                 let body = verifier.decision(bytes)?;
-                let key = (body.role.clone(), body.request, body.verdict == ApprovalVerdict::Reject);
+
+                // Rejections have their own slots, so that an approval cannot displace one.
+                let is_rejection = body.verdict == ApprovalVerdict::Reject;
+                let key = (body.role.clone(), body.request, is_rejection);
                 put(&mut self.decisions, key, body.issued, body, part);
             }
             PartKind::JOIN_REQUEST => {
@@ -84,6 +94,7 @@ impl OpenParts {
                 put(&mut self.requests, request.digest, request.created, request, part);
             }
             PartKind::RENEWAL => {
+                // A renewal without new keys needs no officer, and is dropped.
                 if let Some((hub, request)) = verifier.renewal(bytes)? {
                     put(&mut self.renewals, hub, request.created, request, part);
                 }
@@ -92,24 +103,31 @@ impl OpenParts {
                 let body = verifier.chain.check_unsigned(bytes, verifier.now)?;
                 put(&mut self.proposals, roster_digest(bytes), body.issued, body, part);
             }
-            PartKind::SIGNATURE => {
-                let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
-                let mut proposals = self.proposals.iter();
-                let signed =
-                    proposals.find(|(digest, slot)| verifier.is_signed(&signature, slot.value.version, digest));
-                let (digest, proposal) =
-                    signed.ok_or("a signature is not by a listed officer over an open proposal")?;
-                put(&mut self.signatures, signature.role.clone(), proposal.time, (*digest, signature), part);
-            }
+            PartKind::SIGNATURE => self.add_signature(part, verifier)?,
             PartKind::POLICY => {
-                put(&mut self.policies, PolicyBundle::from_bytes(bytes)?.digest(), UnixSeconds(0), (), part);
+                // A bundle is identified by its content, so it has no newer version and needs no time.
+                let digest = PolicyBundle::from_bytes(bytes)?.digest();
+                put(&mut self.policies, digest, UnixSeconds(0), (), part);
             }
             CERTIFICATE_CHAIN => {
+                // Of a hub's certificates, the one that expires last is kept.
                 let (hub, until) = verifier.certificate(bytes)?;
                 put(&mut self.certificates, hub, until, until, part);
             }
             _ => {}
         }
+
+        Ok(())
+    }
+
+    /// Stores an officer's signature if it verifies over one of the open proposals.
+    fn add_signature(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
+        let signature: RosterSignature = codec::decode(&part.bytes, STATEMENT_BYTES_MAX)?;
+        let signed =
+            self.proposals.iter().find(|(digest, slot)| verifier.is_signed(&signature, slot.value.version, digest));
+        let (digest, proposal) = signed.ok_or("a signature is not by a listed officer over an open proposal")?;
+
+        put(&mut self.signatures, signature.role.clone(), proposal.time, (*digest, signature), part);
         Ok(())
     }
 
@@ -117,6 +135,7 @@ impl OpenParts {
     fn prune(&mut self) {
         // A rejection stays without its request: it must block that request if another officer approves it later.
         self.decisions.retain(|(_, request, is_rejection), _| *is_rejection || self.requests.contains_key(request));
+
         let mut newest_first: Vec<_> =
             self.decisions.iter().map(|(key, slot)| (Reverse(slot.time), key.clone())).collect();
         newest_first.sort();
@@ -128,6 +147,8 @@ impl OpenParts {
                 self.decisions.remove(&key);
             }
         }
+
+        // A request needs an approval, a proposal a signature, and a policy bundle a proposal that names it.
         let approvals = self.decisions.values().filter(|slot| slot.value.verdict == ApprovalVerdict::Approve);
         let approved: BTreeSet<_> = approvals.map(|slot| slot.value.request).collect();
         self.requests.retain(|digest, _| approved.contains(digest));

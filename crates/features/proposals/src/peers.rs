@@ -31,17 +31,28 @@ pub(crate) async fn run(service: Arc<ProposalService>) {
     let mut tasks = JoinSet::new();
     let mut followed = BTreeMap::<HubId, AbortHandle>::new();
     let mut last_error = None;
+
     loop {
         let refreshing = service.clone();
         let error = blocking(move || refreshing.refresh()).await.err().map(|error| error.message);
-        if let Some(message) = error.as_ref().filter(|_| error != last_error) {
+        // A lasting error is logged only once.
+        if error != last_error
+            && let Some(message) = &error
+        {
             tracing::warn!(error = %message, "cannot store the officers' open proposals");
         }
         last_error = error;
+
+        // Stop the tasks of disconnected hubs, and remove ended tasks from the set.
         let connected = service.connected_hubs();
-        followed.iter().filter(|(hub, _)| !connected.contains(*hub)).for_each(|(_, task)| task.abort());
+        for (hub, task) in &followed {
+            if !connected.contains(hub) {
+                task.abort();
+            }
+        }
         followed.retain(|hub, _| connected.contains(hub));
         while tasks.try_join_next().is_some() {}
+
         for hub in connected {
             followed.entry(hub).or_insert_with(|| tasks.spawn_boxed(follow(service.clone(), hub)));
         }
@@ -76,6 +87,7 @@ async fn exchange(service: &Arc<ProposalService>, hub: HubId) -> Result<(), Serv
         Err(RequestError::Unsupported) => return Ok(()),
         response => response.map_err(ServiceError::not_yet)?,
     };
+
     let merging = service.clone();
     let missing = blocking(move || merging.reply_to_hub(&response)).await?;
     if !missing.parts.is_empty() {

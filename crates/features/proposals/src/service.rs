@@ -108,6 +108,7 @@ impl ProposalService {
         let mut refusals = Vec::from_iter(imported.err().map(|error| error.message));
         refusals.extend(self.merge(&mut state, &message.parts)?);
         refusals.extend(state.import_error.clone());
+
         let mut reply = ProposalMessage::reply_to(message, state.parts.iter(), Some(&self.log.membership.chain()));
         reply.report = Some(HubReport { refusals, is_isolated: self.is_isolated() });
         Ok(reply)
@@ -148,13 +149,16 @@ impl ProposalService {
         if let Err(error) = self.ensure_policy(in_force, &state.parts, offered) {
             tracing::debug!(%error, "cannot supply the roster's policy bundle");
         }
+
         let verifier = self.reverify(state)?;
         let refusals = state.parts.merge(offered, &verifier);
+
         state.import_error = None;
         if let Some(roster) = state.parts.assemble(verifier.snapshot.roster.body().quorum as usize) {
             state.import_error = self.import(&[roster], &state.parts, &[]).err().map(|error| error.message);
             self.reverify(state)?;
         }
+
         self.save(state)?;
         Ok(refusals)
     }
@@ -162,13 +166,16 @@ impl ProposalService {
     /// Verifies all parts again if the membership has changed or time has passed.
     fn reverify(&self, state: &mut State) -> Result<PartVerifier, ServiceError> {
         let verifier = PartVerifier::new(&self.log.membership, self.log.now());
-        let parts: Vec<PacketPart> = match &state.verified {
-            Some((snapshot, at))
-                if Arc::ptr_eq(snapshot, &verifier.snapshot) && at.0.abs_diff(verifier.now.0) < REVERIFY_SECONDS =>
-            {
+        if let Some((snapshot, verified_at)) = &state.verified {
+            let has_same_membership = Arc::ptr_eq(snapshot, &verifier.snapshot);
+            if has_same_membership && verified_at.0.abs_diff(verifier.now.0) < REVERIFY_SECONDS {
                 return Ok(verifier);
             }
+        }
+
+        let parts: Vec<PacketPart> = match &state.verified {
             Some(_) => state.parts.iter().map(|(_, part)| part.clone()).collect(),
+            // On first use, the parts come from the database.
             None => {
                 let rows = self.rows.range("", "", usize::MAX)?;
                 let parts: Vec<PacketPart> =
@@ -177,9 +184,13 @@ impl ProposalService {
                 parts
             }
         };
+
+        // Merging into an empty set drops the parts that no longer verify.
         state.parts = OpenParts::default();
         state.parts.merge(&parts, &verifier);
         state.verified = Some((verifier.snapshot.clone(), verifier.now));
+
+        // Makes the peer tasks compare their parts again.
         self.generation.fetch_add(1, Ordering::SeqCst);
         Ok(verifier)
     }
@@ -189,10 +200,12 @@ impl ProposalService {
         if open == state.saved {
             return Ok(());
         }
+
         let removed = state.saved.difference(&open).map(|digest| (HEXLOWER.encode(&digest.0), None));
         let new = state.parts.iter().filter(|(digest, _)| !state.saved.contains(digest));
         let added = new.map(|(digest, part)| (HEXLOWER.encode(&digest.0), Some(codec::encode(part))));
         self.rows.apply(removed.chain(added))?;
+
         state.saved = open;
         self.generation.fetch_add(1, Ordering::SeqCst);
         Ok(())
@@ -223,6 +236,7 @@ impl ProposalService {
         if policy::is_stored(&self.policy, &digest)? {
             return Ok(());
         }
+
         let parts = held.iter().map(|(_, part)| part).chain(offered).filter(|part| part.kind == PartKind::POLICY);
         let mut bundles = parts.filter_map(|part| PolicyBundle::from_bytes(&part.bytes).ok());
         let bundle = bundles.find(|bundle| bundle.digest() == digest).ok_or_else(|| {

@@ -64,6 +64,7 @@ impl PartVerifier {
             let name = format!("{} ({})", request.name, request.role.word());
             return Ok(RequestSummary { name, digest: *checked.digest(), created: request.created });
         }
+
         let checked = EnrolmentRequest::from_bytes(bytes)?.check(&roster.consortium(), self.now, &Verifier)?;
         checked.check_against(roster)?;
         let body = checked.body();
@@ -77,12 +78,14 @@ impl PartVerifier {
         let request = RenewalRequest::from_bytes(bytes)?;
         let body = request.authenticate(roster, self.now, &Verifier)?;
         let Some(hub) = roster.hub(&body.hub).filter(|hub| has_unlisted_keys(&body, hub)) else { return Ok(None) };
+
         if !self.snapshot.may_receive(&hub.id) {
             return Err(format!("{} is suspended or blocked, so its request must travel as a file", hub.domain).into());
         }
         if request.check(roster, self.now, &Verifier)?.ends_newer_key(&self.chain) {
             return Err(RenewalError::Overtaken.into());
         }
+
         let name = format!("{} ({})", hub.domain, hub.country);
         Ok(Some((hub.id, RequestSummary { name, digest: request.digest(), created: body.created })))
     }
@@ -101,8 +104,10 @@ impl PartVerifier {
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(|der| CertificateDer::from(der.0)).collect();
         let (leaf, issuers) = chain.split_first().ok_or("the certificate chain is empty")?;
         let until = CertificateValidity::read(leaf).ok_or("invalid certificate")?.until;
+
         let key = transport::spki_digest(leaf)?;
         let hub = self.snapshot.roster.hub_by_spki(&key).ok_or("the roster does not list the certificate's key")?;
+
         // Without revocations: a replayed certificate must not raise the alarm that its hub has connected with it.
         let membership = transport::Membership::clone(&self.transport).with_revocations(Arc::default());
         let last_valid = UnixTime::since_unix_epoch(Duration::from_secs(self.now.0.min(until.0.saturating_sub(1))));
