@@ -11,7 +11,11 @@ const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
 
 /// Formats a line of at most `bytes_max`, or `None` if the value does not fit. The header contains no untrusted text.
 pub(crate) fn line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
-    let (name, severity) = if record.content.is_some() { ("Threat indicator", 5) } else { ("Indicator withdrawn", 1) };
+    let (name, severity) = match record.content {
+        Some(_) => ("Threat indicator", 5),
+        None => ("Indicator withdrawn", 1),
+    };
+
     let mut extension = CefExtension::default();
     extension.add("rt", milliseconds(stamp.time));
     extension.add("act", record.action());
@@ -21,6 +25,8 @@ pub(crate) fn line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) 
     if let Some(content) = &record.content {
         extension.add_content(content);
     }
+
+    // Drop optional keys, one at a time, until the line fits.
     let version = env!("CARGO_PKG_VERSION");
     let action = record.action();
     let mut dispensable = DISPENSABLE.into_iter();
@@ -38,11 +44,16 @@ pub(crate) fn line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) 
 struct CefExtension(Vec<String>);
 
 impl CefExtension {
+    /// Adds the fields that describe an indicator.
     fn add_content(&mut self, content: &SiemIndicator) {
         self.add_labelled("cs2", "value", &content.value);
         self.add_labelled("cs3", "type", &content.type_name);
         self.add_labelled("cs4", "tlp", content.tlp);
-        content.provider.iter().for_each(|provider| self.add_labelled("cs5", "provider", provider));
+        if let Some(provider) = &content.provider {
+            self.add_labelled("cs5", "provider", provider);
+        }
+
+        // Repeat the value in CEF's standard field for its type, if there is one.
         match &content.value {
             Observable::Address(address) => self.add_host(&Host::Address(*address)),
             Observable::Service(host, port) => {
@@ -56,9 +67,16 @@ impl CefExtension {
             value if content.file_hash().is_some() => self.add("fileHash", value),
             _ => {}
         }
-        content.first_seen.iter().for_each(|time| self.add("start", milliseconds(*time)));
-        content.last_seen.iter().for_each(|time| self.add("end", milliseconds(*time)));
-        content.comment.iter().for_each(|comment| self.add("msg", comment));
+
+        if let Some(time) = content.first_seen {
+            self.add("start", milliseconds(time));
+        }
+        if let Some(time) = content.last_seen {
+            self.add("end", milliseconds(time));
+        }
+        if let Some(comment) = &content.comment {
+            self.add("msg", comment);
+        }
     }
 
     fn add_host(&mut self, host: &Host) {

@@ -33,6 +33,7 @@ fn text(stream: &StreamStatus) -> String {
         ("backlog", format!("{} changes{comparing}", stream.backlog)),
         ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), time)),
     ];
+
     match stream.problem() {
         Some(problem) => rows.extend(target::problem_rows(Some(&problem))),
         None if stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
@@ -40,6 +41,7 @@ fn text(stream: &StreamStatus) -> String {
         }
         None => {}
     }
+
     let rows: String = rows.iter().map(|(name, value)| format!("  {name:<12}  {}\n", clean(value))).collect();
     format!("{}: {}\n{rows}", clean(&stream.name), clean(&stream.destination))
 }

@@ -26,10 +26,10 @@ outbound_section! {
         /// `https://` for OpenSearch or Elasticsearch, with `/services/collector/event` for Splunk, `tls://HOST:PORT` for syslog.
         pub url: String,
         /// The strictest label that is sent.
-        #[serde(default = "strictest_exported", deserialize_with = "label")]
+        #[serde(default = "default_tlp", deserialize_with = "label")]
         pub(crate) tlp: Tlp,
         /// Indicators with a lower score are not sent. With 0, indicators never age out.
-        #[serde(default, deserialize_with = "min_score")]
+        #[serde(default, deserialize_with = "deserialize_min_score")]
         pub(crate) min_score: u8,
         /// The index of a search engine or of Splunk.
         pub(crate) index: Option<String>,
@@ -99,7 +99,7 @@ pub fn check_distinct(configs: &[SiemConfig]) -> Result<(), (String, SiemError)>
     Ok(())
 }
 
-const fn strictest_exported() -> Tlp {
+const fn default_tlp() -> Tlp {
     Tlp::AmberStrict
 }
 
@@ -109,6 +109,6 @@ fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
     label.ok_or_else(|| serde::de::Error::custom("TLP:RED is never sent to a SIEM"))
 }
 
-fn min_score<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u8, D::Error> {
+fn deserialize_min_score<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u8, D::Error> {
     cresset_hub::detection::min_score(&i64::deserialize(deserializer)?.to_string()).map_err(serde::de::Error::custom)
 }

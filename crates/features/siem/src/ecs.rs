@@ -37,7 +37,8 @@ pub(crate) fn text(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) 
     }
 }
 
-/// A withdrawal has no `threat` fields, so that no detection rule matches it.
+/// Builds the Elastic Common Schema (ECS) document of a record. A withdrawal has no `threat` fields, so that no
+/// detection rule matches it.
 pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
     let mut fields = vec![
         ("@timestamp", json!(time(stamp.time))),
@@ -49,7 +50,7 @@ pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
         ("event.dataset", json!("cresset.indicator")),
         ("cresset.object", json!(record.object.hyphenated())),
     ];
-    let mut document = Value::Null;
+
     if let Some(content) = &record.content {
         fields.extend([
             ("event.kind", json!("enrichment")),
@@ -60,15 +61,17 @@ pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
             ("cresset.type", json!(content.type_name)),
             ("cresset.valid_until", json!(content.valid_until.map(time))),
         ]);
+
         // ECS has no field for a range.
         if let Observable::Network(network) = &content.value {
             fields.push(("cresset.network", json!(network.trunc().to_string())));
         }
     }
-    fields.into_iter().for_each(|(path, value)| insert(&mut document, path, value));
-    document
+
+    build_nested_object(fields)
 }
 
+/// Builds the `threat.indicator` object of the Elastic Common Schema. Fields without a value are left out.
 fn indicator(content: &SiemIndicator) -> Value {
     let text = content.value.to_string();
     let mut fields = vec![
@@ -82,6 +85,8 @@ fn indicator(content: &SiemIndicator) -> Value {
         ("first_seen", json!(content.first_seen.map(time))),
         ("last_seen", json!(content.last_seen.map(time))),
     ];
+
+    // Detection rules look for the value in the field for its type.
     let hash_field = content.file_hash().map(|algorithm| format!("file.hash.{algorithm}"));
     match &content.value {
         Observable::Address(_) => fields.push(("ip", json!(text))),
@@ -96,16 +101,17 @@ fn indicator(content: &SiemIndicator) -> Value {
             fields.push(("file.pe.imphash", json!(text)))
         }
         Observable::Digest(_) | Observable::FuzzyHash(_) => {
-            fields.extend(hash_field.as_deref().map(|field| (field, json!(text))))
+            if let Some(field) = &hash_field {
+                fields.push((field.as_str(), json!(text)));
+            }
         }
         Observable::Mailbox(_) => fields.push(("email.address", json!(text))),
         Observable::FileName(_) => fields.push(("file.name", json!(text))),
         Observable::AutonomousSystem(number) => fields.push(("as.number", json!(number))),
         _ => {}
     }
-    let mut indicator = Value::Null;
-    fields.into_iter().for_each(|(path, value)| insert(&mut indicator, path, value));
-    indicator
+
+    build_nested_object(fields)
 }
 
 /// ECS uses the type names of STIX observables.
@@ -123,6 +129,15 @@ fn stix_type(content: &SiemIndicator) -> Option<&'static str> {
         _ if content.type_name.starts_with("x509-") => "x509-certificate",
         _ => return None,
     })
+}
+
+/// Builds a JSON object from dotted paths and their values.
+fn build_nested_object(fields: Vec<(&str, Value)>) -> Value {
+    let mut object = Value::Null;
+    for (path, value) in fields {
+        insert(&mut object, path, value);
+    }
+    object
 }
 
 /// Sets a dotted path, unless the value is null.

@@ -58,6 +58,7 @@ pub enum SiemError {
 }
 
 impl Diagnostic for SiemError {
+    /// Describes the error for the operator, with a hint at the remedy where one is known.
     fn problem(&self) -> Problem {
         match self {
             Self::Outbound(error) => error.problem(),
@@ -69,16 +70,18 @@ impl Diagnostic for SiemError {
                 ),
                 "set `account` to an id from `cresset account list`",
             ),
+
             Self::Refused { action, status, kind, .. } => {
                 let kind = kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default();
                 let hint = hint(*status).map(str::to_owned);
                 Problem { message: format!("cannot {action}: HTTP {status}{kind}"), hint }
             }
             Self::Splunk { status, code, .. } => {
-                let shown = code.map(|code| format!(", code {code}")).unwrap_or_default();
+                let code_suffix = code.map(|code| format!(", code {code}")).unwrap_or_default();
                 let hint = splunk_hint(*status, *code).map(str::to_owned);
-                Problem { message: format!("Splunk accepts no events: HTTP {status}{shown}"), hint }
+                Problem { message: format!("Splunk accepts no events: HTTP {status}{code_suffix}"), hint }
             }
+
             Self::Mapping(difference) => Problem::hinted(
                 format!("the index has an incompatible mapping, so rules can miss indicators: {difference}"),
                 "delete the index, and the hub creates and fills it again",

@@ -111,9 +111,9 @@ impl StreamLedger {
 impl ObjectDeliveryState {
     /// The record numbers (slots) that may hold a value at the target.
     pub(crate) fn occupied(&self) -> BTreeSet<u64> {
-        match self.placement.as_ref().filter(|_| self.inputs.is_some()) {
-            Some(placement) => placement.slots().into_values().collect(),
-            None => (0..self.slots).collect(),
+        match &self.placement {
+            Some(placement) if self.inputs.is_some() => placement.slots().into_values().collect(),
+            _ => (0..self.slots).collect(),
         }
     }
 

@@ -26,21 +26,31 @@ pub(crate) fn problem(mappings: &Value) -> Option<String> {
     let is_dynamic = mappings.get("dynamic").is_none_or(|dynamic| *dynamic == true || *dynamic == "true");
     // Without a template, a new string field becomes `text`.
     let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
-    let describe = |&(path, types): &(&str, &[&str])| {
+
+    let mut problems = Vec::new();
+    for (path, usable_types) in FIELDS {
         let field = path.split('.').try_fold(mappings, |parent, name| parent.get("properties")?.get(name));
         let found = match field.and_then(|field| field.get("type")?.as_str()) {
-            Some(found) if types.contains(&found) => return None,
-            None if adds_keywords && types == EXACT => return None,
-            Some(found) if found.len() <= 32 && found.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') => {
-                found
-            }
+            Some(found) if usable_types.contains(&found) => continue,
+            None if adds_keywords && usable_types == EXACT => continue,
+            // The name comes from the server, so it is quoted only if it is harmless.
+            Some(found) if is_plain_type_name(found) => found,
             Some(_) => "another type",
             None => "unmapped",
         };
-        Some(format!("`{path}` is {found}, not {}", types.first()?))
-    };
-    let problems: Vec<String> = FIELDS.iter().filter_map(describe).take(NAMED_MAX).collect();
-    (!problems.is_empty()).then(|| problems.join("; "))
+
+        if problems.len() < NAMED_MAX
+            && let Some(expected) = usable_types.first()
+        {
+            problems.push(format!("`{path}` is {found}, not {expected}"));
+        }
+    }
+
+    if problems.is_empty() { None } else { Some(problems.join("; ")) }
+}
+
+fn is_plain_type_name(name: &str) -> bool {
+    name.len() <= 32 && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
 }
 
 #[cfg(test)]

@@ -62,28 +62,23 @@ impl SiemRecord {
 }
 
 impl SiemIndicator {
-    /// The values of an indicator that can be matched.
+    /// Returns one entry for each value of an indicator that a SIEM can match.
     pub(crate) fn of(indicator: &Indicator, tlp: Tlp, provider: Option<&Arc<str>>) -> impl Iterator<Item = Self> {
         let has_port = indicator.observables.iter().any(|value| matches!(value, Observable::Service(..)));
-        let is_matchable = move |value: &&Observable| match value {
-            // Skip the bare host, because the service's record contains both host and port.
-            Observable::Address(_) | Observable::Domain(_) if has_port => false,
-            // In `filename|sha256` the name is often that of a harmless program.
-            Observable::FileName(_) if indicator.observables.len() > 1 => false,
-            Observable::Vulnerability(_) | Observable::Text(_) => false,
-            value => value.to_string().len() <= VALUE_BYTES_MAX,
-        };
-        let time = |time: Option<u64>| time.filter(|time| *time <= TIME_MAX);
-        indicator.observables.iter().filter(is_matchable).map(move |value| Self {
+        let values = indicator.observables.iter().filter(move |value| is_matchable(value, indicator, has_port));
+
+        // Times after the year 9999 have no RFC 3339 form, and are left out.
+        let valid_time = |time: Option<u64>| time.filter(|time| *time <= TIME_MAX);
+        values.map(move |value| Self {
             value: value.clone(),
             type_name: indicator.type_name.clone(),
             tlp,
             provider: provider.cloned(),
             comment: indicator.comment.as_ref().map(|comment| comment.chars().take(COMMENT_CHARS_MAX).collect()),
-            modified: time(Some(indicator.modified)),
-            first_seen: time(indicator.first_seen),
-            last_seen: time(indicator.last_seen),
-            valid_until: time(indicator.valid_until),
+            modified: valid_time(Some(indicator.modified)),
+            first_seen: valid_time(indicator.first_seen),
+            last_seen: valid_time(indicator.last_seen),
+            valid_until: valid_time(indicator.valid_until),
         })
     }
 
@@ -99,5 +94,17 @@ impl SiemIndicator {
             name @ ("md5" | "sha1" | "sha256" | "sha384" | "sha512" | "ssdeep") => Some(name),
             _ => None,
         }
+    }
+}
+
+/// Whether a SIEM should match on this value of an indicator. `has_port` is whether any of its values is a host with a port.
+fn is_matchable(value: &Observable, indicator: &Indicator, has_port: bool) -> bool {
+    match value {
+        // Skip the bare host, because the service's record contains both host and port.
+        Observable::Address(_) | Observable::Domain(_) if has_port => false,
+        // In `filename|sha256` the name is often that of a harmless program.
+        Observable::FileName(_) if indicator.observables.len() > 1 => false,
+        Observable::Vulnerability(_) | Observable::Text(_) => false,
+        _ => value.to_string().len() <= VALUE_BYTES_MAX,
     }
 }

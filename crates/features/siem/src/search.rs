@@ -70,6 +70,7 @@ impl SearchEngine {
         if config.format.is_some() {
             return Err(SiemError::Setting("`format` is for syslog, whose `url` begins with tls://"));
         }
+
         let index = config.index();
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
         let is_valid = index.bytes().next().is_some_and(is_plain)
@@ -79,6 +80,7 @@ impl SearchEngine {
                 "`index` must begin with a lower-case letter or digit, and have at most 200 of those, `-`, `_` or `.`",
             ));
         }
+
         let remote = OutboundClient::with_plain_loopback(&config.url, &config.egress()).map_err(|error| match error {
             OutboundError::Address(_) => SiemError::Setting(
                 "`url` must be like https://opensearch.example:9200 or tls://syslog.example:6514, without a password",
@@ -95,6 +97,7 @@ impl SearchEngine {
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
+
         let indices: BTreeMap<String, Value> = parse("read the settings of the index", &response)?;
         if indices.len() > 1 {
             return Err(SiemError::Setting(
@@ -110,6 +113,7 @@ impl SearchEngine {
         if let Some(id) = self.index_id().await? {
             return Ok(id);
         }
+
         let patterns = json!([self.index]);
         let template =
             format!(r#"{{"index_patterns":{patterns},"priority":{TEMPLATE_PRIORITY},"template":{TEMPLATE}}}"#);
@@ -139,21 +143,28 @@ impl SearchEngine {
     ) -> Result<Vec<&'r SiemRecord>, SiemError> {
         let mut rejected = Vec::new();
         let mut records = records.iter().peekable();
+
         while records.peek().is_some() {
+            // Fill one bulk request.
             let mut items = Vec::new();
             let mut bytes = 0;
-            while let Some(record) = records.next_if(|_| bytes < BULK_BYTES) {
+            while bytes < BULK_BYTES
+                && let Some(record) = records.next()
+            {
                 let lines = lines(record, stamp);
                 bytes += lines.len();
                 items.push((record, lines));
             }
+
             let refused = self.bulk(items).await?;
             if !refused.is_empty() {
-                let emptied: Vec<SiemRecord> = refused.iter().map(|record| record.withdrawn()).collect();
-                self.bulk(emptied.iter().map(|record| (record, lines(record, stamp))).collect()).await?;
+                let withdrawals: Vec<SiemRecord> = refused.iter().map(|record| record.withdrawn()).collect();
+                let withdrawal_items = withdrawals.iter().map(|record| (record, lines(record, stamp))).collect();
+                self.bulk(withdrawal_items).await?;
                 rejected.extend(refused);
             }
         }
+
         Ok(rejected)
     }
 
@@ -173,32 +184,38 @@ impl SearchEngine {
         const ACTION: &str = "index documents";
         let mut rejected = Vec::new();
         let mut retries = 0;
+
         loop {
             let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
             let query = "filter_path=error.type,items.*.status,items.*.error.type";
             let request = self.request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
             let request = request.header(CONTENT_TYPE, "application/x-ndjson").body(body);
             let response: BulkResponse = parse(ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
+
+            // The response has one result for each item, in the same order.
             if response.items.len() != items.len() {
                 return Err(SiemError::Response);
             }
-            let mut busy = Vec::new();
+
+            let mut throttled = Vec::new();
             for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(response.items) {
                 let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
                 let kind = error_type(&outcome.error);
-                let is_rejected = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
+                let is_document_error = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
                 match status {
                     _ if status.is_success() => {}
-                    StatusCode::BAD_REQUEST if is_rejected && record.content.is_some() => rejected.push(record),
-                    StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => busy.push((record, lines)),
+                    StatusCode::BAD_REQUEST if is_document_error && record.content.is_some() => rejected.push(record),
+                    StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => throttled.push((record, lines)),
                     // This includes version conflicts, because ignoring one could lose a withdrawal.
                     _ => return Err(SiemError::Refused { action: ACTION, status, kind, retry_after: None }),
                 }
             }
-            if busy.is_empty() {
+
+            if throttled.is_empty() {
                 return Ok(rejected);
             }
-            (items, retries) = (busy, retries + 1);
+            items = throttled;
+            retries += 1;
             tokio::time::sleep(BUSY_PAUSE).await;
         }
     }
@@ -209,7 +226,10 @@ impl SearchEngine {
 
     fn request(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
         let request = self.remote.request_with_query(method, path, query).timeout(REQUEST_TIMEOUT);
-        self.authorization.iter().fold(request, |request, value| request.header(AUTHORIZATION, value))
+        match &self.authorization {
+            Some(value) => request.header(AUTHORIZATION, value),
+            None => request,
+        }
     }
 }
 
@@ -240,6 +260,7 @@ fn authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemError> 
         (None, Some(whole)) if whole.contains(' ') => whole.to_string(),
         (None, Some(key)) => format!("ApiKey {}", *key),
     };
+
     let mut value =
         HeaderValue::try_from(value).map_err(|_| SiemError::Setting("`key_file` contains an invalid key"))?;
     value.set_sensitive(true);

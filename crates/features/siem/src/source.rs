@@ -75,26 +75,34 @@ impl IndicatorSelector<'_> {
         before: &ObjectDeliveryState,
         is_stale: bool,
     ) -> Result<ObjectSyncPlan, StoreError> {
-        let hidden = || Ok(ObjectSyncPlan::withdrawal(object, before));
-        let Some(handle) = self.reader.current(&object)? else { return hidden() };
-        let Some(grant) = self.reader.visibility(&handle)?.grant() else { return hidden() };
+        // An object that is gone, or hidden from the account, loses all its records.
+        let withdraw_all = || Ok(ObjectSyncPlan::withdrawal(object, before));
+        let Some(handle) = self.reader.current(&object)? else { return withdraw_all() };
+        let Some(grant) = self.reader.visibility(&handle)?.grant() else { return withdraw_all() };
 
+        // Avoid opening the object if nothing that determines its records has changed.
         let now = self.hub.now().0;
         let version = self.version(&handle, grant.digest());
-        let decided_by = self.detector.inputs(&handle)?.to_be_bytes();
-        let inputs = Some(digest(&[version.as_bytes(), &decided_by, self.config.tlp.label().as_bytes()]));
+        let detector_inputs = self.detector.inputs(&handle)?.to_be_bytes();
+        let inputs = Some(digest(&[version.as_bytes(), &detector_inputs, self.config.tlp.label().as_bytes()]));
         if before.inputs == inputs && !before.is_due(now) && !is_stale {
             return Ok(ObjectSyncPlan { after: Some(before.clone()), ..ObjectSyncPlan::default() });
         }
-        let Some(authorised) = self.reader.open(&handle)? else { return hidden() };
-        let decided = self.detector.decide(&authorised)?;
-        let mut plan = self.plan(&authorised, &decided, before, now)?;
-        let is_scored = self.config.min_score > 0 && decided.iter().any(|(indicator, _)| self.may_send(indicator));
+
+        let Some(authorised) = self.reader.open(&handle)? else { return withdraw_all() };
+        let decisions = self.detector.decide(&authorised)?;
+        let mut plan = self.plan(&authorised, &decisions, before, now)?;
+
+        // Scores also depend on other objects with the same values, so they are recomputed from time to time.
+        let is_scored = self.config.min_score > 0 && decisions.iter().any(|(indicator, _)| self.may_send(indicator));
         if let Some(after) = &mut plan.after {
-            (after.inputs, after.rescore) = (inputs, is_scored.then_some(now + RESCORE_S));
+            after.inputs = inputs;
+            after.rescore = if is_scored { Some(now + RESCORE_S) } else { None };
         }
+
+        // In turn, a change of this object may change the scores of those others.
         if self.config.min_score > 0 && before.inputs != inputs {
-            plan.related = self.detector.objects_sharing_values(decided.iter().map(|(indicator, _)| indicator))?;
+            plan.related = self.detector.objects_sharing_values(decisions.iter().map(|(indicator, _)| indicator))?;
             plan.related.remove(&object);
         }
         Ok(plan)
@@ -104,59 +112,75 @@ impl IndicatorSelector<'_> {
     fn plan(
         &self,
         authorised: &AuthorisedView,
-        decided: &[(Indicator, DetectionDecision)],
+        decisions: &[(Indicator, DetectionDecision)],
         before: &ObjectDeliveryState,
         now: u64,
     ) -> Result<ObjectSyncPlan, StoreError> {
         let stored = &authorised.handle().object;
         let object = stored.uuid;
         let version = stored.version.0;
-        let is_sent =
-            |(indicator, decision): &(Indicator, DetectionDecision)| self.may_send(indicator) && decision.is_fit();
-        let sent: BTreeSet<usize> =
-            decided.iter().enumerate().filter(|(_, it)| is_sent(it)).map(|(at, _)| at).collect();
-        let values = self.values(authorised, decided.iter().map(|(indicator, _)| indicator));
+        let selected = self.select_indicators(decisions);
+        let values = self.values(authorised, decisions.iter().map(|(indicator, _)| indicator));
         let view = self.view(authorised, &values);
 
-        let kept = self.kept(authorised, &values, &sent, before)?;
-        let kept_slots: BTreeSet<u64> = kept.values().copied().collect();
+        let delivered = self.kept(authorised, &values, &selected, before)?;
+        let delivered_slots: BTreeSet<u64> = delivered.values().copied().collect();
         let is_refresh = before.refresh.is_some_and(|time| time <= now);
+
+        // A value that the target already has is sent again only for a refresh.
         let mut placed = SlotsByPosition::new();
         let mut records = Vec::new();
-        let mut free = (0..).filter(|slot| !kept_slots.contains(slot));
-        for (position, value) in values.into_iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator)) {
-            let Some(slot) = kept.get(&position).copied().or_else(|| free.next()) else { break };
+        let mut free_slots = (0..).filter(|slot| !delivered_slots.contains(slot));
+        for (position, value) in values.into_iter().enumerate() {
+            if !selected.contains(&value.indicator) {
+                continue;
+            }
+            let Some(slot) = delivered.get(&position).copied().or_else(|| free_slots.next()) else { break };
             placed.insert(position, slot);
-            if is_refresh || !kept_slots.contains(&slot) {
+            if is_refresh || !delivered_slots.contains(&slot) {
                 records.push(SiemRecord { object, slot, content: Some(value.content) });
             }
         }
+
+        // Withdraw the records whose slots are no longer used.
         let occupied = before.occupied();
         let filled = placed.values().copied().collect::<BTreeSet<u64>>();
         records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
 
-        let refresh = if is_refresh || kept.is_empty() {
-            let spread = u64::from(object.0.last().copied().unwrap_or(0)) % REFRESH_DAYS;
-            now + (REFRESH_DAYS + spread) * DAY_S
-        } else {
-            before.refresh.unwrap_or(now + UPGRADE_REFRESH_S)
-        };
-        let eligible = decided.iter().filter(|(indicator, _)| self.may_send(indicator));
-        let after = ObjectDeliveryState {
+        let eligible = decisions.iter().filter(|(indicator, _)| self.may_send(indicator));
+        let mut after = ObjectDeliveryState {
             slots: filled.last().map_or(0, |last| last + 1),
             indicators: filled.len() as u64,
-            placement: (!placed.is_empty()).then(|| SlotPlacement::new(version, view, &placed)),
             expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
-            refresh: (!placed.is_empty() && !self.config.is_syslog()).then_some(refresh),
             ..ObjectDeliveryState::default()
         };
+        if !placed.is_empty() {
+            after.placement = Some(SlotPlacement::new(version, view, &placed));
+            if !self.config.is_syslog() {
+                let sends_all = is_refresh || delivered.is_empty();
+                let scheduled = before.refresh.unwrap_or(now + UPGRADE_REFRESH_S);
+                after.refresh = Some(if sends_all { compute_next_refresh(&object, now) } else { scheduled });
+            }
+        }
+
         Ok(ObjectSyncPlan {
             after: Some(after),
-            kept: Some(SlotPlacement::new(version, view, &kept)),
+            kept: Some(SlotPlacement::new(version, view, &delivered)),
             records,
-            removes: !occupied.is_subset(&kept_slots),
+            removes: !occupied.is_subset(&delivered_slots),
             related: BTreeSet::new(),
         })
+    }
+
+    /// Returns the positions of the indicators that belong at the target now.
+    fn select_indicators(&self, decisions: &[(Indicator, DetectionDecision)]) -> BTreeSet<usize> {
+        let mut selected = BTreeSet::new();
+        for (position, (indicator, decision)) in decisions.iter().enumerate() {
+            if self.may_send(indicator) && decision.is_fit() {
+                selected.insert(position);
+            }
+        }
+        selected
     }
 
     /// Returns the slots of the selected values that the target already has.
@@ -164,37 +188,54 @@ impl IndicatorSelector<'_> {
         &self,
         authorised: &AuthorisedView,
         values: &[ViewValue],
-        sent: &BTreeSet<usize>,
+        selected: &BTreeSet<usize>,
         before: &ObjectDeliveryState,
     ) -> Result<SlotsByPosition, StoreError> {
-        let wanted = values.iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator));
+        let wanted = values.iter().enumerate().filter(|(_, value)| selected.contains(&value.indicator));
+
         // Resend everything, because the delivery state does not record which values the target rejected.
         if before.rejected > 0 {
             return Ok(SlotsByPosition::new());
         }
+
+        // Release 0.2 stored only a digest of its selection, and numbered the slots in order.
         let Some(placement) = &before.placement else {
             let version = self.version(authorised.handle(), authorised.grant().digest());
-            let positions: Vec<u8> = sent.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
-            let is_same = before.selection == Some(digest(&[version.as_bytes(), &positions]));
-            return Ok(wanted.filter(|_| is_same).map(|(position, _)| position).zip(0..).collect());
+            let positions: Vec<u8> = selected.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
+            if before.selection != Some(digest(&[version.as_bytes(), &positions])) {
+                return Ok(SlotsByPosition::new());
+            }
+            return Ok(wanted.map(|(position, _)| position).zip(0..).collect());
         };
+
+        // In the same view of the object, every value still has its position.
         let slots = placement.slots();
         if placement.view == self.view(authorised, values) {
             return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
         }
+
+        // Otherwise, recognise the delivered values by their content. Equal values reuse their slots in order.
         let earlier = self.earlier_values(&authorised.handle().object.uuid, placement)?;
-        let mut held = BTreeMap::<RecordIdentity<'_>, Vec<u64>>::new();
+        let mut slots_by_content = BTreeMap::<RecordIdentity<'_>, Vec<u64>>::new();
         for (position, slot) in slots.into_iter().rev() {
             if let Some(value) = earlier.get(position) {
-                held.entry(value.content.identity()).or_default().push(slot);
+                slots_by_content.entry(value.content.identity()).or_default().push(slot);
             }
         }
-        Ok(wanted.filter_map(|(at, value)| Some((at, held.get_mut(&value.content.identity())?.pop()?))).collect())
+
+        let mut delivered = SlotsByPosition::new();
+        for (position, value) in wanted {
+            if let Some(slot) = slots_by_content.get_mut(&value.content.identity()).and_then(Vec::pop) {
+                delivered.insert(position, slot);
+            }
+        }
+        Ok(delivered)
     }
 
     /// Rereads the values of the version that was last delivered. Empty if it was erased, or if policy now shows other parts of it.
     fn earlier_values(&self, object: &ObjectUuid, placement: &SlotPlacement) -> Result<Vec<ViewValue>, StoreError> {
-        for handle in self.reader.versions(object)?.iter().filter(|it| it.object.version.0 == placement.version) {
+        for handle in self.reader.versions(object)?.iter().filter(|stored| stored.object.version.0 == placement.version)
+        {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
             let view = authorised.view();
             let all: Vec<Indicator> = indicators(self.formats.schema(&view.share().media_type), view).collect();
@@ -208,8 +249,12 @@ impl IndicatorSelector<'_> {
 
     /// Lists a view's values. The list depends only on the view, so positions are stable across time and settings.
     fn values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<ViewValue> {
-        let origin = Some(&authorised.handle().origin).filter(|_| !authorised.grant().is_anonymous());
-        let provider: Option<Arc<str>> = origin.and_then(|hub| self.hub.name_of(hub)).map(Arc::from);
+        let provider: Option<Arc<str>> = if authorised.grant().is_anonymous() {
+            None
+        } else {
+            self.hub.name_of(&authorised.handle().origin).map(Arc::from)
+        };
+
         let mut values = Vec::new();
         for (position, indicator) in all.enumerate().filter(|(_, indicator)| indicator.to_detect) {
             let contents = SiemIndicator::of(indicator, listed_tlp(indicator), provider.as_ref());
@@ -233,6 +278,12 @@ impl IndicatorSelector<'_> {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }
+}
+
+/// When to resend an object's records. The day depends on its UUID, so that not all objects are resent at once.
+fn compute_next_refresh(object: &ObjectUuid, now: u64) -> u64 {
+    let spread = u64::from(object.0.last().copied().unwrap_or(0)) % REFRESH_DAYS;
+    now + (REFRESH_DAYS + spread) * DAY_S
 }
 
 fn digest(parts: &[&[u8]]) -> u64 {

@@ -50,12 +50,14 @@ impl Splunk {
         let (Some(file), None, None) = (&config.key_file, &config.user, config.format) else {
             return Err(SiemError::Setting("Splunk needs `key_file` with a token, and takes no `user` or `format`"));
         };
+
         let remote = OutboundClient::with_plain_loopback(server, &config.egress()).map_err(|error| match error {
             OutboundError::Address(_) => SiemError::Setting(
                 "`url` must be like https://splunk.example:8088/services/collector/event, without a password",
             ),
             error => error.into(),
         })?;
+
         let token = read_secret(file)?;
         let value = format!("Splunk {}", token.trim_start_matches("Splunk "));
         let mut authorization =
@@ -106,6 +108,7 @@ impl Splunk {
             .header(CONTENT_LENGTH, body.len())
             .body(body);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
+
         let reply: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let code = reply.get("code").and_then(Value::as_u64);
         // The status alone could be that of a sign-in page.

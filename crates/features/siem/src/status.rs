@@ -58,12 +58,14 @@ pub(crate) struct SharedStreamStatus {
 impl StreamStatus {
     /// Returns a problem that needs the operator's attention, if any.
     pub fn problem(&self) -> Option<Problem> {
-        let rejected = || {
+        if let Some(error) = &self.error {
+            return Some(error.clone());
+        }
+        if self.rejected > 0 {
             let message = format!("the mapping of the index rejects {} indicators", self.rejected);
-            Problem::hinted(message, "delete the index, and the hub creates and fills it again")
-        };
-        let mapping = || Some(SiemError::Mapping(self.mapping.clone()?).problem());
-        self.error.clone().or_else(|| (self.rejected > 0).then(rejected)).or_else(mapping)
+            return Some(Problem::hinted(message, "delete the index, and the hub creates and fills it again"));
+        }
+        Some(SiemError::Mapping(self.mapping.clone()?).problem())
     }
 }
 

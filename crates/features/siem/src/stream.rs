@@ -65,6 +65,7 @@ impl SiemBatch {
         if after == before && records.is_empty() {
             return;
         }
+
         let before = before.unwrap_or_default();
         if !records.is_empty() {
             let slots = before.slots.max(after.as_ref().map_or(0, |after| after.slots));
@@ -112,11 +113,14 @@ impl SiemStream {
         block_in_place(|| self.update_status()).map_err(SiemError::from).and(outcome)
     }
 
+    /// Brings the next objects up to date at the target. Returns whether more work is ready.
     async fn deliver(&mut self) -> Result<bool, SiemError> {
         block_in_place(|| self.update_status())?;
         let target = self.connect().await?;
-        let stored = block_in_place(|| self.ledger.progress())?;
-        let mut progress = stored.clone();
+        let saved_progress = block_in_place(|| self.ledger.progress())?;
+        let mut progress = saved_progress.clone();
+
+        // Objects come from the change feed, from the running pass over all objects, and from single requests.
         let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
         let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
         let changed = changes.objects();
@@ -124,6 +128,8 @@ impl SiemStream {
         let swept = block_in_place(|| self.sweep.page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
         objects.extend(self.sweep.single_objects(self.context.hub.now().0));
+
+        // The account is resolved for each batch. Without one, the batch withdraws its objects' records.
         let has_account = loop {
             let principal = self.principal(&mut progress);
             let has_account = principal.is_some();
@@ -135,8 +141,10 @@ impl SiemStream {
                 break has_account;
             }
         };
+
+        // Move on only after everything is delivered, so that a failed attempt is repeated.
         progress.cursor = cursor;
-        if progress != stored {
+        if progress != saved_progress {
             block_in_place(|| self.ledger.write(&progress, []))?;
         }
         self.sweep.advance(&swept);
@@ -144,15 +152,22 @@ impl SiemStream {
         if !changes.more {
             self.counted = None;
         }
+
+        // Purging replaced records is costly for the server, so it waits until the stream is idle.
         let now = self.context.hub.now().0;
-        let more = changes.more || self.sweep.has_more();
-        if !more && progress.purge.is_due(now) {
+        let has_more = changes.more || self.sweep.has_more();
+        if !has_more && progress.purge.is_due(now) {
             target.sink.purge().await?;
             progress.purge.record_purge(now);
             block_in_place(|| self.ledger.write(&progress, []))?;
         }
         self.target = Some(target);
-        if has_account || more { Ok(more) } else { Err(SiemError::Account(self.config.account.clone())) }
+
+        // A missing account is reported only once the withdrawals are done.
+        if !has_account && !has_more {
+            return Err(SiemError::Account(self.config.account.clone()));
+        }
+        Ok(has_more)
     }
 
     /// Returns the cached target if it was checked recently, and otherwise reconnects. Any failure discards the cache.
@@ -161,6 +176,7 @@ impl SiemStream {
         if let Some(target) = self.target.take().filter(|target| now.abs_diff(target.checked) < CHECK_INTERVAL_S) {
             return Ok(target);
         }
+
         let sink = block_in_place(|| SiemSink::new(&self.config, self.context.hub.domain()))?;
         let id = sink.prepare(&self.config).await?;
         self.sweep.observe_target(&id);
@@ -173,7 +189,8 @@ impl SiemStream {
     fn principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
         let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
         let account = pin.resolve(&self.context.accounts.snapshot(), &self.config.account).ok()?;
-        (progress.account_setting, progress.account) = (pin.setting, pin.id);
+        progress.account_setting = pin.setting;
+        progress.account = pin.id;
         account.is_enabled().then(|| account.principal())
     }
 
@@ -188,56 +205,77 @@ impl SiemStream {
         let request = Arc::new(());
         let output = OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None);
         let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
+
         let change = self.sweep.observe(reader.as_ref())?;
         let mut batch = SiemBatch::default();
         if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(batch);
         }
-        let detector = reader.as_ref().map(|reader| IndicatorAssessor::new(reader, sightings)).transpose()?;
-        let detector = detector.map(|detector| detector.with_min_score(self.config.min_score));
-        if let Some(detector) = detector.as_ref().filter(|_| change != ChangeExtent::Nothing) {
-            self.sweep.observe_disputes(detector.disputed_objects()?, change);
+
+        // Without an account there is no reader and no selector, and every record is withdrawn.
+        let detector;
+        let mut selector = None;
+        if let Some(reader) = &reader {
+            detector = IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
+            if change != ChangeExtent::Nothing {
+                self.sweep.observe_disputes(detector.disputed_objects()?, change);
+            }
+            selector = Some(IndicatorSelector {
+                reader,
+                detector: &detector,
+                hub,
+                formats: access.formats(),
+                config: &self.config,
+                target,
+            });
         }
-        let formats = access.formats();
-        let config = &self.config;
-        let source = reader.as_ref().zip(detector.as_ref());
-        let source =
-            source.map(|(reader, detector)| IndicatorSelector { reader, detector, hub, formats, config, target });
-        let absent = ObjectDeliveryState::default();
+
+        let never_delivered = ObjectDeliveryState::default();
         while batch.records.len() < BATCH_RECORDS
             && let Some(object) = objects.pop_first()
         {
             let entry = self.ledger.entry(&object)?;
-            let before = entry.as_ref().unwrap_or(&absent);
-            let mut plan = match &source {
-                Some(source) => source.compare(object, before, self.sweep.is_stale(&object))?,
+            let before = entry.as_ref().unwrap_or(&never_delivered);
+            let mut plan = match &selector {
+                Some(selector) => selector.compare(object, before, self.sweep.is_stale(&object))?,
                 None => ObjectSyncPlan::withdrawal(object, before),
             };
+
+            // The change feed reports neither an expiry nor an effect on other objects' scores, so schedule both.
             if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
                 self.sweep.request_at(object, time, hub.now().0);
             }
             self.sweep.request_stale(std::mem::take(&mut plan.related));
             batch.add(object, entry, plan);
         }
+
         Ok(batch)
     }
 
     /// Records the in-flight state, sends the batch, and then records the result.
     async fn send(&self, sink: &SiemSink, batch: SiemBatch, progress: &mut StreamProgress) -> Result<(), SiemError> {
         let SiemBatch { records, in_doubt, mut entries, removes } = batch;
+
         if !records.is_empty() {
             let time = self.context.hub.now().0;
             let stamp = DeliveryStamp { time, revision: progress.next_revision(time) };
+
+            // Store which records may reach the target, so that they can be withdrawn even after a crash.
             block_in_place(|| self.ledger.write(progress, in_doubt))?;
-            for record in sink.send(&records, stamp).await? {
+
+            let rejected_records = sink.send(&records, stamp).await?;
+            for record in rejected_records {
                 if let Some((_, Some(after))) = entries.get_mut(&record.object) {
-                    (after.indicators, after.rejected) = (after.indicators.saturating_sub(1), after.rejected + 1);
+                    after.indicators = after.indicators.saturating_sub(1);
+                    after.rejected += 1;
                 }
             }
+
             if removes {
                 progress.purge.record_replacement(self.context.hub.now().0);
             }
         }
+
         if !entries.is_empty() {
             for (before, after) in entries.values() {
                 progress.count(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
@@ -251,13 +289,19 @@ impl SiemStream {
     /// Counts only the changes that are new since the last call, so that a long outage costs no more than a short one.
     fn update_status(&mut self) -> Result<(), StoreError> {
         let progress = self.ledger.progress()?;
-        let (from, counted) = self.counted.as_ref().map_or((&progress.cursor, 0), |from| (from, self.backlog));
+        let (from, counted) = match &self.counted {
+            Some(cursor) => (cursor, self.backlog),
+            None => (&progress.cursor, 0),
+        };
         let new = self.context.access.resume_feed(from, COUNT_PAGE)?.next_page()?;
         self.counted = Some(self.context.access.encode_cursor(new.next)?);
         self.backlog = counted + new.objects().len() as u64;
+
         self.status.update(|status| {
-            (status.indicators, status.rejected) = (progress.indicators, progress.rejected);
-            (status.backlog, status.comparing) = (self.backlog, self.sweep.is_pending());
+            status.indicators = progress.indicators;
+            status.rejected = progress.rejected;
+            status.backlog = self.backlog;
+            status.comparing = self.sweep.is_pending();
         });
         Ok(())
     }

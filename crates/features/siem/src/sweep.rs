@@ -82,12 +82,14 @@ impl SweepScheduler {
             self.is_wanted |= self.checkpoint.take().is_some();
             return Ok(ChangeExtent::Nothing);
         };
+
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.as_ref())?;
         self.checkpoint = Some(checkpoint);
         let Some(changed) = changed else {
             self.is_wanted |= has_observed;
             return Ok(ChangeExtent::Everything);
         };
+
         let change = if changed.is_empty() { ChangeExtent::Nothing } else { ChangeExtent::Objects };
         self.request(changed);
         Ok(change)
@@ -103,7 +105,8 @@ impl SweepScheduler {
 
     /// Schedules a pass over all objects, for when changes that were already observed may have been lost.
     pub(crate) fn request_all(&mut self) {
-        (self.is_wanted, self.checkpoint) = (true, None);
+        self.is_wanted = true;
+        self.checkpoint = None;
     }
 
     fn request(&mut self, objects: impl IntoIterator<Item = ObjectUuid>) {
@@ -117,6 +120,7 @@ impl SweepScheduler {
         let later = self.timers.split_off(&(now + 1, *ALL_OBJECTS.start()));
         let due = std::mem::replace(&mut self.timers, later);
         self.request(due.into_iter().map(|(_, object)| object));
+
         while self.taken.len() < PAGE
             && let Some((object, is_stale)) = self.requested.pop_first()
         {
@@ -144,8 +148,10 @@ impl SweepScheduler {
         ledger: &StreamLedger,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         if self.is_wanted && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
-            (self.is_wanted, self.running) = (false, Some((*ALL_OBJECTS.start(), Instant::now())));
+            self.is_wanted = false;
+            self.running = Some((*ALL_OBJECTS.start(), Instant::now()));
         }
+
         let mut page = BTreeSet::new();
         let Some((from, _)) = &self.running else { return Ok(page) };
         let mut stored = access.stored_ids(from);
@@ -161,8 +167,12 @@ impl SweepScheduler {
     pub(crate) fn advance(&mut self, page: &BTreeSet<ObjectUuid>) {
         self.taken.clear();
         let Some((_, began)) = self.running else { return };
-        let next =
-            page.last().filter(|_| page.len() == PAGE).and_then(|last| u128::from_be_bytes(last.0).checked_add(1));
+
+        // A page that is not full is the last of the pass.
+        let next = match page.last() {
+            Some(last) if page.len() == PAGE => u128::from_be_bytes(last.0).checked_add(1),
+            _ => None,
+        };
         self.running = next.map(|next| (ObjectUuid(next.to_be_bytes()), began));
         if next.is_none() {
             self.not_before = Some(Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));

@@ -25,7 +25,7 @@ const MESSAGE_BYTES_MAX: usize = 8_096;
 const MESSAGES_PER_WRITE: usize = 100;
 /// Timeout for each write, and for the server to close the connection.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// A TLS 1.3 server rejects a client only after the handshake. Wait for that, so as not to mistake it for an orderly close.
+/// How long to wait for the server to reject this client after the handshake.
 const REJECTION_WAIT: Duration = Duration::from_millis(300);
 
 pub(crate) struct Syslog {
@@ -42,10 +42,12 @@ impl Syslog {
                 "`index`, `user` and `key_file` are for a search engine, whose `url` begins with https://",
             ));
         }
+
         let is_bare = |url: &Url| url.path().len() <= 1 && !url.as_str().contains(['@', '?', '#']);
         let url = Url::parse(&config.url).ok().filter(is_bare);
         let address = url.as_ref().and_then(|url| Some((url.host_str()?, url.port().unwrap_or(DEFAULT_PORT))));
         let (host, port) = address.ok_or(SiemError::Setting("`url` must be like tls://syslog.example:6514"))?;
+
         let endpoint = TlsEndpoint::new(host, port, &config.egress())?;
         let hostname = hostname.unwrap_or_else(|| "-".to_owned());
         Ok(Self { endpoint, format: config.format.unwrap_or_default(), hostname })
@@ -60,16 +62,25 @@ impl Syslog {
         self.transfer(records.chunks(MESSAGES_PER_WRITE).map(|chunk| self.frames(chunk, stamp))).await
     }
 
+    /// Sends messages over a new connection. Syslog has no acknowledgements, so success means that the server
+    /// closed it in order.
     async fn transfer(&self, writes: impl Iterator<Item = String>) -> Result<(), SiemError> {
         let mut stream = self.endpoint.connect().await?;
         for frames in writes {
             within_timeout(stream.write_all(frames.as_bytes())).await?;
         }
         within_timeout(stream.flush()).await?;
-        if let Ok(early) = timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
-            let cause = early.err().filter(|error| error.kind() != ErrorKind::UnexpectedEof);
-            return Err(SiemError::Interrupted(cause.map_or_else(|| "closed".to_owned(), |error| error.to_string())));
+
+        // A TLS 1.3 server rejects a client only after the handshake. Wait for that, so as not to mistake it for an orderly close.
+        if let Ok(early_read) = timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
+            let cause = match early_read {
+                Err(error) if error.kind() != ErrorKind::UnexpectedEof => error.to_string(),
+                _ => "closed".to_owned(),
+            };
+            return Err(SiemError::Interrupted(cause));
         }
+
+        // The server closes its side only after it has read everything.
         within_timeout(stream.shutdown()).await?;
         within_timeout(async {
             match stream.read(&mut [0]).await {
