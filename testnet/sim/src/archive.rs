@@ -43,10 +43,10 @@ pub(super) struct ArchiveUpdate {
 }
 
 impl Archive {
-    /// Adds the leaves from `first` under a head. `on` is the branch that they continue.
+    /// Adds the leaves from `first` under a head. `continued` is the branch that they continue.
     pub(super) fn release(
         &mut self,
-        on: BranchNo,
+        continued: BranchNo,
         first: LeafIndex,
         entries: &[Arc<Entry>],
         head: ReleasedHead,
@@ -54,24 +54,28 @@ impl Archive {
         if self.branches.is_empty() {
             self.branches.push(Branch::default());
         }
-        let mut branch = on;
+
+        let mut branch = continued;
         let mut forks = false;
-        for (at, entry) in (first.0 as usize..).zip(entries) {
-            let held = &mut self.branches[usize::from(branch.0)];
-            match held.entries.get(at) {
-                Some(there) if there.leaf == entry.leaf => {}
-                None => held.append(entry.clone()),
+        for (index, entry) in (first.0 as usize..).zip(entries) {
+            let history = &mut self.branches[usize::from(branch.0)];
+            match history.entries.get(index) {
+                // A hub releases its last flush again after a restart.
+                Some(released) if released.leaf == entry.leaf => {}
+                None => history.append(entry.clone()),
                 Some(_) => {
-                    let mut other = held.until(at);
-                    other.append(entry.clone());
-                    self.branches.push(other);
+                    // Another leaf was released at this index, so the log forks here.
+                    let mut fork = history.until(index);
+                    fork.append(entry.clone());
+                    self.branches.push(fork);
                     branch = BranchNo(self.branches.len() as u8 - 1);
                     forks = true;
                 }
             }
         }
-        let held = &mut self.branches[usize::from(branch.0)];
-        held.heads.insert(head.signed.checkpoint.size.0, Arc::new(head));
+
+        let history = &mut self.branches[usize::from(branch.0)];
+        history.heads.insert(head.signed.checkpoint.size.0, Arc::new(head));
         ArchiveUpdate { branch, forks }
     }
 
@@ -87,10 +91,12 @@ impl Archive {
             let mut held = branch.entries.get(start..).unwrap_or_default().iter();
             entries.clone().all(|entry| held.next().is_some_and(|there| there.leaf == entry.leaf))
         };
+
         let here = self.branches.get(usize::from(on.0))?;
         if continues(here) {
             return Some(on);
         }
+
         let before = here.frontier_at(first.0);
         let elsewhere = |branch: &Branch| continues(branch) && branch.frontier_at(first.0) == before;
         self.branches.iter().position(elsewhere).map(|at| BranchNo(at as u8))

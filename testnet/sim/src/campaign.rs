@@ -29,7 +29,7 @@ impl StopCondition {
     }
 }
 
-/// Runs consecutive seeds from `first`, and passes each outcome to `heard`.
+/// Runs consecutive seeds from `first`, and passes each outcome to `on_success`.
 ///
 /// # Errors
 /// The smallest seed that failed; after a failure no further seed is begun.
@@ -37,34 +37,45 @@ pub(crate) fn run(
     first: u64,
     until: StopCondition,
     plan: impl Fn(u64) -> SimulationPlan + Sync,
-    heard: impl Fn(&SimulationPlan, &SimulationStats) + Sync,
+    on_success: impl Fn(&SimulationPlan, &SimulationStats) + Sync,
 ) -> Result<u64, Box<FailedSeed>> {
-    let begun = AtomicU64::new(0);
+    let seeds_started = AtomicU64::new(0);
     let failed: Mutex<Option<Box<FailedSeed>>> = Mutex::new(None);
     let has_failed = || failed.lock().unwrap_or_else(PoisonError::into_inner).is_some();
-    let work = || {
+
+    // Each thread claims the next seed until the campaign is over.
+    let worker = || {
         loop {
-            let number = begun.fetch_add(1, Ordering::Relaxed);
-            if (number >= until.seeds && Instant::now() >= until.time) || has_failed() {
-                begun.fetch_sub(1, Ordering::Relaxed);
+            let number = seeds_started.fetch_add(1, Ordering::Relaxed);
+            let is_finished = number >= until.seeds && Instant::now() >= until.time;
+            if is_finished || has_failed() {
+                // This seed does not run, so it must not be counted.
+                seeds_started.fetch_sub(1, Ordering::Relaxed);
                 return;
             }
+
             let plan = plan(first.wrapping_add(number));
             match World::new(plan).run(|_| ()) {
-                Ok(outcome) => heard(&plan, &outcome),
+                Ok(outcome) => on_success(&plan, &outcome),
                 Err(failure) => {
                     let mut smallest = failed.lock().unwrap_or_else(PoisonError::into_inner);
-                    if smallest.as_ref().is_none_or(|held| plan.seed < held.plan.seed) {
+                    if smallest.as_ref().is_none_or(|other| plan.seed < other.plan.seed) {
                         *smallest = Some(Box::new(FailedSeed { plan, failure }));
                     }
                 }
             }
         }
     };
+
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(worker);
+        }
+    });
+
     match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
         Some(failed) => Err(failed),
-        None => Ok(begun.into_inner()),
+        None => Ok(seeds_started.into_inner()),
     }
 }

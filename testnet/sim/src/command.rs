@@ -92,26 +92,32 @@ fn plan(arguments: &SimulateArgs, seed: u64) -> SimulationPlan {
     plan.with(arguments.sabotage)
 }
 
+/// Simulates one seed on all cores, and prints its statistics or its failure trace.
 fn one(arguments: &SimulateArgs) -> Result<()> {
     let plan = plan(arguments, arguments.seed.unwrap_or(1));
     let began = Instant::now();
-    let show = std::io::stderr().is_terminal();
-    let mut shown = 0;
+
+    // On a terminal, update the progress line every ten simulated seconds.
+    let show_progress = std::io::stderr().is_terminal();
+    let mut last_step = 0;
     let progress = |at_ms| {
-        if show && at_ms / 10_000 > shown {
-            shown = at_ms / 10_000;
+        if show_progress && at_ms / 10_000 > last_step {
+            last_step = at_ms / 10_000;
             eprint!("\r{:>6} s simulated in {:.1} s", at_ms / 1_000, began.elapsed().as_secs_f64());
         }
     };
+
     // Start inside the thread pool, so that sequential steps need not wake another thread.
     let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_lines(arguments.lines).run(progress));
-    if show {
+    if show_progress {
         eprintln!();
     }
+
     let outcome = match outcome {
         Ok(outcome) => outcome,
         Err(failure) => return Err(explain(&FailedSeed { plan, failure })),
     };
+
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&outcome)?);
     } else {
@@ -121,6 +127,7 @@ fn one(arguments: &SimulateArgs) -> Result<()> {
     Ok(())
 }
 
+/// Prints the statistics of a seed in which every invariant held.
 fn print(plan: &SimulationPlan, outcome: &SimulationStats) {
     println!("{plan}: every hub ended with every log, nothing acknowledged was lost.");
     println!(
@@ -132,6 +139,7 @@ fn print(plan: &SimulationPlan, outcome: &SimulationStats) {
         outcome.lost,
         outcome.settled_ms as f64 / 1_000.0
     );
+
     println!(
         "{} power failures, {} database restores, {} logs recovered from peers, {} gates opened by operators, {} duplicate \
          writers, {} malicious hubs",
@@ -142,31 +150,37 @@ fn print(plan: &SimulationPlan, outcome: &SimulationStats) {
         outcome.twins,
         outcome.liars
     );
+
     println!("trace {}", outcome.trace);
 }
 
+/// Simulates consecutive seeds until `until` is met, and prints their summed statistics.
 fn many(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<()> {
     let began = Instant::now();
-    let show = std::io::stderr().is_terminal();
+    let show_progress = std::io::stderr().is_terminal();
     let total = Mutex::new(CampaignStats { hubs: arguments.hubs, first_seed, ..CampaignStats::default() });
-    let heard = |_: &SimulationPlan, outcome: &SimulationStats| {
+
+    let add_to_total = |_: &SimulationPlan, outcome: &SimulationStats| {
         let mut total = total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         total.add(outcome);
-        if show {
+        if show_progress {
             eprint!("\r{} seeds in {:.0} s", total.seeds, began.elapsed().as_secs_f64());
         }
     };
-    let result = run_seeds(first_seed, until, |seed| plan(arguments, seed), heard);
-    if show {
+
+    let result = run_seeds(first_seed, until, |seed| plan(arguments, seed), add_to_total);
+    if show_progress {
         eprintln!();
     }
     result.map_err(|failed| explain(&failed))?;
+
     let mut total = total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     total.seconds = began.elapsed().as_secs_f64();
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&total)?);
         return Ok(());
     }
+
     println!(
         "{} seeds of {} hubs from {} on: every invariant held ({:.0} s).",
         total.seeds, total.hubs, total.first_seed, total.seconds

@@ -90,6 +90,7 @@ pub(super) enum HubObservation {
 }
 
 impl fmt::Display for HubObservation {
+    /// Describes the observation as the rest of a trace line that begins with the hub's name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Started => f.write_str("starts"),

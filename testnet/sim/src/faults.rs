@@ -4,6 +4,8 @@
 //! responding peer has its newest leaves; restoring the fence too while any peer is behind; and stopping a second writer before
 //! peers have its leaves.
 
+use std::collections::BTreeSet;
+
 use cresset_protocol::log::writer::answers_needed;
 
 use super::archive::BranchNo;
@@ -47,12 +49,16 @@ impl World {
         self.control(active, SimIntervention::Calm);
     }
 
-    pub(super) fn do_control(&mut self, control: SimIntervention) {
-        match control {
+    /// Carries out an intervention that has become due. A fault that would be unrecoverable now is postponed.
+    pub(super) fn do_control(&mut self, intervention: SimIntervention) {
+        match intervention {
             // Drop postponed faults once the fault phase has ended.
             fault if self.is_calm && fault.is_fault() => {}
+
             SimIntervention::Start(hub) => self.start(hub),
             SimIntervention::Leave(hub) => self.leave(hub),
+
+            // A restored hub needs its peers, so a partition waits until it has recovered.
             SimIntervention::Split(side) if self.somebody_is_fragile() => self.later(SimIntervention::Split(side)),
             SimIntervention::Split(side) => {
                 self.note(None, format!("split: {} of {} hubs on one side", side.len(), self.plan.hubs));
@@ -60,39 +66,49 @@ impl World {
                 self.dial();
             }
             SimIntervention::Heal => self.heal(),
-            SimIntervention::Copy(hub) => {
-                let disk = &self.hubs[hub.index()].disk;
-                let own = disk.own.read().clone();
-                let fence = *disk.fence.read();
-                let mirrors = disk.mirrors.clone();
-                let evidence = disk.evidence.clone();
-                let copy = Disk { own: JournaledValue::new(own), mirrors, evidence, fence: JournaledValue::new(fence) };
-                self.copies.insert(hub, copy);
-            }
+
+            SimIntervention::Copy(hub) => self.back_up_disk(hub),
             SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
             SimIntervention::AddTwin(hub) => self.add_twin(hub),
             SimIntervention::EndTwin(hub) => self.end_twin(hub),
             SimIntervention::OpenGate(hub) => self.open_gate(hub),
-            SimIntervention::Lie(hub, vice) => {
+            SimIntervention::Lie(hub, behaviour) => {
                 let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
-                self.hubs[hub.index()].liar = Some(MaliciousHub::new(vice, size));
-                self.tell(hub, HubObservation::Lies(vice.name()));
+                self.hubs[hub.index()].liar = Some(MaliciousHub::new(behaviour, size));
+                self.tell(hub, HubObservation::Lies(behaviour.name()));
             }
             SimIntervention::Redial(a, b) => {
                 self.hung_up.remove(&(a, b));
                 self.dial();
             }
-            SimIntervention::Calm => {
-                self.is_calm = true;
-                self.heal();
-                for hub in founding::hubs(self.plan.hubs) {
-                    self.hubs[hub.index()].schedule(self.now, Event::Arm(None));
-                    self.start(hub);
-                }
-                self.control(self.now + RETRY_MS, SimIntervention::Look);
-            }
+
+            SimIntervention::Calm => self.end_fault_phase(),
             SimIntervention::Look => self.look(),
         }
+    }
+
+    /// Saves a copy of the hub's disk, for a later restore.
+    fn back_up_disk(&mut self, hub: HubNo) {
+        let disk = &self.hubs[hub.index()].disk;
+        let copy = Disk {
+            own: JournaledValue::new(disk.own.read().clone()),
+            mirrors: disk.mirrors.clone(),
+            evidence: disk.evidence.clone(),
+            fence: JournaledValue::new(*disk.fence.read()),
+        };
+        self.copies.insert(hub, copy);
+    }
+
+    /// Heals the network, starts all hubs, and begins to watch for convergence.
+    fn end_fault_phase(&mut self) {
+        self.is_calm = true;
+        self.heal();
+        for hub in founding::hubs(self.plan.hubs) {
+            self.hubs[hub.index()].schedule(self.now, Event::Arm(None));
+            self.start(hub);
+        }
+
+        self.control(self.now + RETRY_MS, SimIntervention::Look);
     }
 
     fn schedule_liars(&mut self) {
@@ -101,7 +117,7 @@ impl World {
             let mut liars = self.judge.liars.clone();
             liars.insert(self.any_hub());
             // Honest hubs cannot converge if they are connected only through a malicious one.
-            if self.surroundings.links.connected_without(&liars) {
+            if self.environment.links.connected_without(&liars) {
                 self.judge.liars = liars;
             }
         }
@@ -112,41 +128,58 @@ impl World {
         }
     }
 
+    /// Schedules the plan's faults at random times of the active phase.
+    ///
+    /// The order of the random draws is part of what a seed means: the regression seeds depend on it.
     fn schedule_faults(&mut self) {
-        let active = self.plan.active_ms;
+        let active_ms = self.plan.active_ms;
         let faults = self.plan.faults;
+
         for _ in 0..faults.crashes {
-            let at = self.random.below(active);
+            let at = self.random.below(active_ms);
             let hub = self.any_hub();
             let point = *self.random.pick(&CrashPoint::ALL);
             self.hubs[hub.index()].schedule(at, Event::Arm(Some(point)));
         }
+
         for _ in 0..faults.absences {
-            let at = self.random.below(active);
+            let at = self.random.below(active_ms);
             let hub = self.any_hub();
             self.control(at, SimIntervention::Leave(hub));
         }
+
         for _ in 0..faults.partitions {
-            let at = self.random.below(active);
-            let side = founding::hubs(self.plan.hubs).filter(|_| self.random.chance(500)).collect();
+            let at = self.random.below(active_ms);
+            let mut side = BTreeSet::new();
+            for hub in founding::hubs(self.plan.hubs) {
+                if self.random.chance(500) {
+                    side.insert(hub);
+                }
+            }
             self.control(at, SimIntervention::Split(side));
             self.control_within(at, 5_000..60_000, SimIntervention::Heal);
         }
+
+        // A clock jumps by up to an hour in either direction.
         for _ in 0..faults.clock_jumps {
-            let at = self.random.below(active);
+            let at = self.random.below(active_ms);
             let hub = self.any_hub();
             let by_seconds = self.random.below(7_200) as i64 - 3_600;
             self.hubs[hub.index()].schedule(at, Event::SetClock { by_seconds });
         }
+
+        // The backup is made in the first half, so that the restore is due within the active phase too.
         for _ in 0..faults.restores {
             let hub = self.any_honest_hub();
             let with_fence = self.random.chance(500);
-            let copied = self.random.below(active / 2);
-            self.control(copied, SimIntervention::Copy(hub));
-            self.control_within(copied, 5_000..active / 2, SimIntervention::Restore { hub, with_fence });
+            let copied_at = self.random.below(active_ms / 2);
+            self.control(copied_at, SimIntervention::Copy(hub));
+            self.control_within(copied_at, 5_000..active_ms / 2, SimIntervention::Restore { hub, with_fence });
         }
+
+        // A twin is a second process that writes the same log.
         for _ in 0..faults.twins {
-            let at = self.random.below(active);
+            let at = self.random.below(active_ms);
             let hub = self.any_honest_hub();
             self.control(at, SimIntervention::AddTwin(hub));
             self.control_within(at, 10_000..60_000, SimIntervention::EndTwin(hub));
@@ -179,6 +212,7 @@ impl World {
         if !ready || !self.others_would_tell(hub, needed) {
             return self.later(SimIntervention::Restore { hub, with_fence });
         }
+
         let Some(copy) = self.copies.remove(&hub) else { return };
         self.hubs[hub.index()].stop(self.now);
         let disk = &mut self.hubs[hub.index()].disk;
@@ -186,16 +220,17 @@ impl World {
         *disk = Disk { fence, ..copy };
         let size = disk.own.read().signed.map_or(0, |head| head.size.0);
         self.tell(hub, HubObservation::Restored { size, with_fence });
+
         self.fragile = Some(hub);
         self.dial();
         self.control_within(self.now, 500..5_000, SimIntervention::Start(hub));
     }
 
     fn add_twin(&mut self, hub: HubNo) {
-        let surroundings = &self.surroundings;
+        let environment = &self.environment;
         let this = &mut self.hubs[hub.index()];
         if this.node.is_some() && this.twin.is_none() {
-            this.start_twin(surroundings);
+            this.start_twin(environment);
         }
     }
 
@@ -221,7 +256,7 @@ impl World {
             return;
         }
         let signed = this.disk.own.read().signed.map_or(0, |head| head.size.0);
-        if this.twin.is_none() && signed == self.surroundings.released(hub).size(BranchNo::default()) {
+        if this.twin.is_none() && signed == self.environment.released(hub).size(BranchNo::default()) {
             self.hubs[hub.index()].schedule(self.now, Event::OpenGate);
         } else {
             self.control(self.now + RETRY_MS, SimIntervention::OpenGate(hub));
@@ -230,7 +265,7 @@ impl World {
 
     /// Whether any `answers` of the other hubs include one that is honest and holds everything that this hub released.
     fn others_would_tell(&self, hub: HubNo, answers: usize) -> bool {
-        let released = self.surroundings.released(hub).size(BranchNo::default());
+        let released = self.environment.released(hub).size(BranchNo::default());
         let knows = |other: &&super::hub::Hub| {
             other.no != hub && !self.judge.liars.contains(&other.no) && other.disk.mirrors[hub.index()].head == released
         };

@@ -92,11 +92,14 @@ pub(super) fn directory(count: usize) -> LogDirectory {
         exceptions: Vec::new(),
         associates: Vec::new(),
     };
+
     LogDirectory::from_roster(CONSORTIUM, &body)
 }
 
+/// Builds the roster entry of a simulated hub. All keys but those of its log are placeholders.
 fn hub_entry(hub: HubNo) -> HubEntry {
     let country = Country::parse(&format!("{}{}", letter(hub.0 / 26), letter(hub.0))).expect("two letters");
+
     HubEntry {
         id: hub.id(),
         country,

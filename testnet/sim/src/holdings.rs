@@ -22,14 +22,14 @@ impl AdvertisedHeads {
         *self.whole.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
     }
 
-    pub(super) fn answer(&mut self, asked: &HeadRangeDigest) -> HeadsComparison {
+    pub(super) fn answer(&mut self, request: &HeadRangeDigest) -> HeadsComparison {
         let whole = self.question();
-        if (whole.after, whole.through) != (asked.after, asked.through) {
-            HeadsComparison::answer(&self.table, asked)
-        } else if whole == *asked {
+        if (whole.after, whole.through) != (request.after, request.through) {
+            HeadsComparison::answer(&self.table, request)
+        } else if whole == *request {
             HeadsComparison::Same
         } else {
-            HeadsComparison::tell(&self.table, asked)
+            HeadsComparison::tell(&self.table, request)
         }
     }
 

@@ -9,7 +9,7 @@ mod testifying;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::writer::WriterTime;
 use cresset_protocol::sync::engine::{MirrorState, SyncEngine, SyncEngineInput};
@@ -94,15 +94,17 @@ enum WriterInstance {
 
 impl Hub {
     /// A hub with an empty disk, switched off.
-    pub(super) fn new(no: HubNo, surroundings: &SimEnvironment, seed: u64) -> Self {
-        let disk = Disk { mirrors: vec![Default::default(); surroundings.hubs], ..Disk::default() };
+    pub(super) fn new(no: HubNo, environment: &SimEnvironment, seed: u64) -> Self {
+        let disk = Disk { mirrors: vec![Default::default(); environment.hubs], ..Disk::default() };
+
+        // Hub and network card draw from separate random streams: the lowest bit tells them apart.
         Self {
             no,
             disk,
             node: None,
             twin: None,
             agenda: SimEventQueue::default(),
-            card: NetworkCard::new(no, surroundings.hubs, SeededRandom::of(seed, u64::from(no.0) << 1 | 1)),
+            card: NetworkCard::new(no, environment.hubs, SeededRandom::of(seed, u64::from(no.0) << 1 | 1)),
             facts: Vec::new(),
             events: 0,
             trace: 0,
@@ -119,36 +121,48 @@ impl Hub {
     }
 
     /// Processes all events before `end`.
-    pub(super) fn run(&mut self, end: Millis, surroundings: &SimEnvironment) {
+    pub(super) fn run(&mut self, end: Millis, environment: &SimEnvironment) {
         while let Some(scheduled) = self.agenda.pop_before(end) {
             self.now = scheduled.at;
             self.events += 1;
             self.trace = mix(self.trace ^ scheduled.at, u64::from(scheduled.from.0) << 32 | u64::from(scheduled.count));
-            self.happen(surroundings, scheduled.from, scheduled.event);
+            self.happen(environment, scheduled.from, scheduled.event);
         }
     }
 
-    pub(super) fn start(&mut self, at: Millis, surroundings: &SimEnvironment) {
+    /// Boots the node from what its disk holds.
+    pub(super) fn start(&mut self, at: Millis, environment: &SimEnvironment) {
         self.now = at;
         let boot = self.next_boot();
-        let stored = surroundings.directory.logs().filter_map(|(log, _)| {
-            let mirror = &self.disk.mirrors[HubNo::of_log(log).index()];
-            let archive = surroundings.released(HubNo::of_log(log));
-            let head = archive.head(mirror.branch, mirror.head).map(|head| head.signed.clone());
-            (mirror.size > 0)
-                .then(|| (*log, MirrorState { frontier: archive.frontier(mirror.branch, mirror.size), head }))
-        });
-        let mut engine =
-            SyncEngine::new(self.no.id(), surroundings.directory.clone(), Arc::new(KeyedHash), stored.collect());
+
+        let mirrors = self.load_mirrors(environment);
+        let mut engine = SyncEngine::new(self.no.id(), environment.directory.clone(), Arc::new(KeyedHash), mirrors);
         self.disk.evidence.iter().for_each(|share| engine.resume_frozen(share));
+
         self.holdings = (0..).map(HubNo).zip(&self.disk.mirrors).filter_map(|(log, held)| held.newest(log)).collect();
         self.show_signed();
-        let pulse = self.resume_pulse(surroundings);
+
+        let pulse = self.resume_pulse(environment);
         self.node = Some(Node { boot, engine, pulse, writer: None, recovery: None, asks_everybody: false });
         self.report(HubObservation::Started);
+
         let first_tick = at + 1 + self.random.below(TICK_MS);
         self.schedule(first_tick, Event::Tick(boot));
-        self.start_writer(surroundings);
+        self.start_writer(environment);
+    }
+
+    /// Returns the state of every mirror that is not empty.
+    fn load_mirrors(&self, environment: &SimEnvironment) -> BTreeMap<LogId, MirrorState> {
+        let mut states = BTreeMap::new();
+        for (log, _) in environment.directory.logs() {
+            let mirror = &self.disk.mirrors[HubNo::of_log(log).index()];
+            let archive = environment.released(HubNo::of_log(log));
+            let head = archive.head(mirror.branch, mirror.head).map(|head| head.signed.clone());
+            if mirror.size > 0 {
+                states.insert(*log, MirrorState { frontier: archive.frontier(mirror.branch, mirror.size), head });
+            }
+        }
+        states
     }
 
     /// Stops the node as if power had failed. `World` notifies its peers.
@@ -183,61 +197,67 @@ impl Hub {
         }
     }
 
-    fn happen(&mut self, surroundings: &SimEnvironment, from: HubNo, event: Event) {
+    /// Handles one event that the hub `from` has scheduled for this hub.
+    fn happen(&mut self, environment: &SimEnvironment, from: HubNo, event: Event) {
         match event {
-            Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(surroundings),
-            Event::Wake(boot) => self.wake(surroundings, boot),
-            Event::DiskDone(boot) => self.disk_done(surroundings, boot),
-            Event::TokenDone(boot) => self.token_done(surroundings, boot),
-            Event::Publish { leaves, urgent } => self.publish(surroundings, leaves, urgent),
-            Event::OpenGate => self.open_gate(surroundings),
+            Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(environment),
+            Event::Wake(boot) => self.wake(environment, boot),
+            Event::DiskDone(boot) => self.disk_done(environment, boot),
+            Event::TokenDone(boot) => self.token_done(environment, boot),
+            Event::Publish { leaves, urgent } => self.publish(environment, leaves, urgent),
+            Event::OpenGate => self.open_gate(environment),
             Event::Arm(point) => self.armed = point,
             Event::SetClock { by_seconds } => {
                 self.clock_offset_s += by_seconds;
                 self.report(HubObservation::ClockSet(by_seconds));
             }
+
             Event::PeerUp { peer, session } if self.node.is_some() => {
                 self.card.open(peer, session);
-                self.sync(surroundings, SyncEngineInput::PeerUp(peer.id()), None);
+                self.sync(environment, SyncEngineInput::PeerUp(peer.id()), None);
             }
             Event::PeerDown(peer) => {
                 self.card.close(peer);
-                self.sync(surroundings, SyncEngineInput::PeerDown(peer.id()), None);
+                self.sync(environment, SyncEngineInput::PeerDown(peer.id()), None);
             }
             Event::Message { session, body } if self.card.is_open(from, session) => {
-                self.receive(surroundings, from, body)
+                self.receive(environment, from, body)
             }
+
+            // These belong to a process or a session that has ended since.
             Event::Tick(_) | Event::PeerUp { .. } | Event::Message { .. } => {}
         }
     }
 
-    fn tick(&mut self, surroundings: &SimEnvironment) {
+    fn tick(&mut self, environment: &SimEnvironment) {
         let wall = self.wall();
         if let Some(node) = &mut self.node {
             node.pulse.tick(wall);
             let boot = node.boot;
             self.schedule(self.now + TICK_MS, Event::Tick(boot));
         }
-        self.sync(surroundings, SyncEngineInput::Tick, None);
-        self.ask_again(surroundings);
+        self.sync(environment, SyncEngineInput::Tick, None);
+        self.ask_again(environment);
         self.mind_gate();
-        self.go_on_recovering(surroundings);
-        self.beat(surroundings);
+        self.go_on_recovering(environment);
+        self.beat(environment);
         if let Some(old) = self.liar.as_ref().and_then(|liar| liar.repeats(&mut self.random)) {
             let message = self.card.make(old);
-            self.gossip(surroundings, None, &message);
+            self.gossip(environment, None, &message);
         }
     }
 
-    fn publish(&mut self, surroundings: &SimEnvironment, leaves: u32, urgent: bool) {
+    fn publish(&mut self, environment: &SimEnvironment, leaves: u32, urgent: bool) {
         let wall = self.wall();
         let entries = (0..leaves).map(|_| private_entry(wall, &mut self.random)).collect();
-        let seat =
+        let instance =
             if self.twin.is_some() && self.random.chance(500) { WriterInstance::Twin } else { WriterInstance::Node };
-        self.with_writer(surroundings, seat, |writer, desk, acts| writer.append(desk, entries, urgent, None, acts));
+        self.with_writer(environment, instance, |writer, context, actions| {
+            writer.append(context, entries, urgent, None, actions)
+        });
     }
 
-    fn gossip(&mut self, surroundings: &SimEnvironment, except: Option<HubNo>, message: &Arc<Gossip>) {
+    fn gossip(&mut self, environment: &SimEnvironment, except: Option<HubNo>, message: &Arc<Gossip>) {
         if self.liar.as_ref().is_some_and(MaliciousHub::withholds) {
             return;
         }
@@ -247,21 +267,21 @@ impl Hub {
             peers.swap_remove(self.random.below(peers.len() as u64) as usize);
         }
         for peer in peers {
-            self.send(surroundings, peer, SimMessage::Gossip(message.clone()));
+            self.send(environment, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
-    fn send(&mut self, surroundings: &SimEnvironment, to: HubNo, body: SimMessage) {
+    fn send(&mut self, environment: &SimEnvironment, to: HubNo, body: SimMessage) {
         let body = match &mut self.liar {
             Some(liar) => liar.twists(&mut self.card, body, &mut self.random),
             None => body,
         };
-        self.card.send(surroundings, self.now, to, body);
+        self.card.send(environment, self.now, to, body);
     }
 
-    fn resume_pulse(&self, surroundings: &SimEnvironment) -> SimHeartbeat {
+    fn resume_pulse(&self, environment: &SimEnvironment) -> SimHeartbeat {
         let own = self.disk.own.read();
-        let archive = surroundings.released(self.no);
+        let archive = environment.released(self.no);
         let released =
             archive.entries(BranchNo::default()).iter().take(own.signed.map_or(0, |head| head.size.0 as usize));
         let pending = own.pending.iter().flat_map(|pending| pending.entries.iter());

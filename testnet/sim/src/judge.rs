@@ -39,11 +39,12 @@ impl InvariantChecker {
     pub(super) fn hear(
         &mut self,
         hub: HubNo,
-        fact: &HubObservation,
-        outcome: &mut SimulationStats,
+        observation: &HubObservation,
+        stats: &mut SimulationStats,
     ) -> Result<(), InvariantViolation> {
+        // The invariants bind only honest hubs.
         let is_honest = |hub: &HubNo| !self.liars.contains(hub);
-        let broken = match fact {
+        let is_violation = match observation {
             HubObservation::Released { forks: true, .. }
             | HubObservation::Misplaced { .. }
             | HubObservation::Disjoint { .. }
@@ -58,11 +59,13 @@ impl InvariantChecker {
             HubObservation::Convicted { log, .. } => is_honest(&hub) && is_honest(log),
             _ => false,
         };
-        if broken {
-            return Err(InvariantViolation::Fact { hub: hub.0, what: fact.to_string() });
+        if is_violation {
+            return Err(InvariantViolation::Fact { hub: hub.0, what: observation.to_string() });
         }
-        outcome.count(fact);
-        match fact {
+
+        // Record what the checks at the end of the run need.
+        stats.count(observation);
+        match observation {
             HubObservation::Promised { leaves, .. } if is_honest(&hub) => {
                 self.promised.extend(leaves.iter().map(|leaf| (hub, *leaf)));
             }
@@ -90,7 +93,7 @@ impl InvariantChecker {
     /// The first invariant that does not hold.
     pub(super) fn at_rest(
         &self,
-        surroundings: &SimEnvironment,
+        environment: &SimEnvironment,
         quiet_ms: Millis,
         slot_times: u32,
     ) -> Result<(), InvariantViolation> {
@@ -101,13 +104,14 @@ impl InvariantChecker {
         if let Some((hub, heads)) = (0..).zip(heads).find(|(_, heads)| **heads > allowed) {
             return Err(InvariantViolation::Restless { hub, heads: *heads, allowed });
         }
-        let honest: Vec<HubNo> = founding::hubs(surroundings.hubs).filter(|hub| !self.liars.contains(hub)).collect();
+
+        let honest: Vec<HubNo> = founding::hubs(environment.hubs).filter(|hub| !self.liars.contains(hub)).collect();
         // `find_map_first` makes the reported violation deterministic.
-        honest.into_par_iter().find_map_first(|hub| self.log(surroundings, hub).err()).map_or(Ok(()), Err)
+        honest.into_par_iter().find_map_first(|hub| self.log(environment, hub).err()).map_or(Ok(()), Err)
     }
 
-    fn log(&self, surroundings: &SimEnvironment, hub: HubNo) -> Result<(), InvariantViolation> {
-        let archive = surroundings.released(hub);
+    fn log(&self, environment: &SimEnvironment, hub: HubNo) -> Result<(), InvariantViolation> {
+        let archive = environment.released(hub);
         let mut leaves = BTreeSet::new();
         let mut table = HeadsTable::new();
         for (index, entry) in (0..).zip(archive.entries(BranchNo::default())) {
@@ -117,7 +121,8 @@ impl InvariantChecker {
                 return Err(InvariantViolation::Unbound { hub: hub.0, index });
             }
         }
-        let lost = self.promised.iter().filter(|(of, leaf)| *of == hub && !leaves.contains(leaf)).count();
+
+        let lost = self.promised.iter().filter(|(owner, leaf)| *owner == hub && !leaves.contains(leaf)).count();
         if lost > 0 { Err(InvariantViolation::Lost { hub: hub.0, leaves: lost }) } else { Ok(()) }
     }
 }

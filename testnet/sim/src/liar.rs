@@ -87,9 +87,11 @@ impl MaliciousHub {
         {
             self.kept.push(message.clone());
         }
+
         if self.vice != MaliciousBehaviour::Mutate || !random.chance(LIES_PER_MILLE) {
             return body;
         }
+
         match body {
             SimMessage::Gossip(message) => {
                 let mut bytes = message.bytes.clone();
@@ -120,11 +122,13 @@ impl MaliciousHub {
         if self.vice != MaliciousBehaviour::Fork || !random.chance(LIES_PER_MILLE) {
             return None;
         }
+
         let time = flush.head.signed.timestamp;
         let mut entries = flush.entries.to_vec();
         *entries.last_mut()? = Arc::new(private_entry(time, random));
         let mut after: Frontier = flush.before.clone();
         entries.iter().for_each(|entry| after.append(entry.leaf.hash()));
+
         let checkpoint = Checkpoint { origin: hub.origin(), size: after.size(), root: after.root() };
         let signed = sign(&hub.keys(), checkpoint, time);
         let head = Arc::new(ReleasedHead { note: signed.to_note(&hub.keys()), signed });

@@ -1,7 +1,7 @@
 //! Simulated hubs: the real writer, sync engine and heartbeat of many hubs in one process, on seeded event queues.
 //!
 //! Databases, fences, tokens, clocks and links are simulated and can fail; signatures are a keyed hash. A seed gives the same run
-//! on any number of threads. See `judge` for invariants, `faults` for fault injection and `liar` for malicious hubs.
+//! on any number of threads. See `invariants` for checks, `faults` for fault injection and `liar` for malicious hubs.
 //!
 //! Internal to `cresset-testnet`. It is a crate of its own because it needs optimising and the scenarios do not.
 

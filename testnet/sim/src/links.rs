@@ -25,8 +25,11 @@ impl Links {
     /// Generates a topology that stays connected if a few hubs are missing.
     pub(super) fn lay(hubs: usize, seed: u64) -> Self {
         let mut random = SeededRandom::of(seed, PART);
+
+        // Each hub gets a point in a plane, whose distances are the latencies.
         let places = (0..hubs).map(|_| [random.below(DISTANCE_MAX_MS / 2), random.below(DISTANCE_MAX_MS / 2)]);
         let places = places.collect();
+
         let mut neighbours = vec![BTreeSet::new(); hubs];
         let mut join = |a: HubNo, b: HubNo| {
             if a != b {
@@ -34,17 +37,26 @@ impl Links {
                 neighbours[b.index()].insert(a);
             }
         };
+
         if hubs <= FULL_MESH_MAX {
-            founding::hubs(hubs).for_each(|a| founding::hubs(hubs).for_each(|b| join(a, b)));
+            for a in founding::hubs(hubs) {
+                for b in founding::hubs(hubs) {
+                    join(a, b);
+                }
+            }
         } else {
             for _ in 0..RINGS {
+                // Shuffle the hubs, and link each to the next.
                 let mut ring: Vec<HubNo> = founding::hubs(hubs).collect();
                 for last in (1..ring.len()).rev() {
                     ring.swap(last, random.below(last as u64 + 1) as usize);
                 }
-                ring.iter().zip(ring.iter().cycle().skip(1)).for_each(|(a, b)| join(*a, *b));
+                for (hub, next) in ring.iter().zip(ring.iter().cycle().skip(1)) {
+                    join(*hub, *next);
+                }
             }
         }
+
         Self { neighbours: neighbours.into_iter().map(|set| set.into_iter().collect()).collect(), places }
     }
 

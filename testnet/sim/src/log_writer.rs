@@ -37,7 +37,7 @@ pub(super) struct SimWriterContext<'a> {
     /// Where the power fails next.
     pub(super) armed: &'a mut Option<CrashPoint>,
     pub(super) random: &'a mut SeededRandom,
-    pub(super) surroundings: &'a SimEnvironment,
+    pub(super) environment: &'a SimEnvironment,
 }
 
 /// An action that a writer asks its hub to perform.
@@ -90,19 +90,25 @@ struct Append {
 }
 
 impl LogWriter {
-    /// Starts from what the disk holds.
-    pub(super) fn start(boot: BootNumber, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) -> Self {
+    /// Starts a writer from what the disk holds, and resubmits the appends of the durable queue.
+    pub(super) fn start(
+        boot: BootNumber,
+        context: &mut SimWriterContext<'_>,
+        actions: &mut Vec<SimWriterAction>,
+    ) -> Self {
         // Drop queued HEADS leaves, as the node does: the heartbeat regenerates them.
         let is_heads = |queued: &QueuedLeaves| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
-        if desk.own.read().queue.values().any(is_heads) {
-            desk.own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
-            desk.own.sync();
+        if context.own.read().queue.values().any(is_heads) {
+            context.own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
+            context.own.sync();
         }
-        let own = desk.own.read().clone();
+
+        let own = context.own.read().clone();
         if let Some((flushed, head)) = &own.last {
             // The note may have been persisted just before a crash, without being released.
-            release(desk, flushed, head, acts);
+            release(context, flushed, head, actions);
         }
+
         let pending = own.pending.map(|pending| UnsignedHead { head: pending.head, before: pending.before });
         let resume = WriterResumeState {
             frontier: own.frontier,
@@ -110,22 +116,24 @@ impl LogWriter {
             // Clocks here jump by an hour, while hubs are off for minutes.
             signed_at: None,
             pending,
-            fence: *desk.fence.read(),
+            fence: *context.fence.read(),
         };
-        let mut id = [0; 16];
-        id[..4].copy_from_slice(&boot.0.to_be_bytes());
+
+        let mut boot_id = [0; 16];
+        boot_id[..4].copy_from_slice(&boot.0.to_be_bytes());
         let config = WriterConfig {
-            origin: desk.hub.origin(),
-            keys: vec![LogKeyPeriod::from_the_start(desk.surroundings.keys(desk.hub).clone())],
-            boot: BootId(id),
-            active_hubs: desk.surroundings.hubs,
+            origin: context.hub.origin(),
+            keys: vec![LogKeyPeriod::from_the_start(context.environment.keys(context.hub).clone())],
+            boot: BootId(boot_id),
+            active_hubs: context.environment.hubs,
             pace: WriterTiming::default(),
             verifier: Arc::new(KeyedHash),
         };
-        let (writer, commands) = Writer::start(config, resume, desk.now);
+
+        let (writer, commands) = Writer::start(config, resume, context.now);
         let mut this = Self {
             boot,
-            started: desk.now.millis,
+            started: context.now.millis,
             writer,
             messages: VecDeque::new(),
             commands: commands.into(),
@@ -136,15 +144,17 @@ impl LogWriter {
             wakes_at: None,
             dead: false,
         };
-        if desk.surroundings.sabotage == Some(InjectedBug::Gate) {
+        if context.environment.sabotage == Some(InjectedBug::Gate) {
             this.messages.push_back(LogWriterInput::Override);
         }
+
         for (row, queued) in own.queue {
             let append =
                 Append { entries: queued.entries, urgent: queued.urgent, row: Some(row), beat: None, answered: true };
             this.push_append(append, Durability::Queued);
         }
-        this.work(desk, acts);
+
+        this.work(context, actions);
         this
     }
 
@@ -168,69 +178,74 @@ impl LogWriter {
 
     pub(super) fn append(
         &mut self,
-        desk: &mut SimWriterContext<'_>,
+        context: &mut SimWriterContext<'_>,
         entries: Vec<Entry>,
         urgent: bool,
         beat: Option<HeartbeatLeaf>,
-        acts: &mut Vec<SimWriterAction>,
+        actions: &mut Vec<SimWriterAction>,
     ) {
         let entries = entries.into_iter().map(Arc::new).collect();
         self.push_append(Append { entries, urgent, row: None, beat, answered: false }, Durability::Volatile);
-        self.work(desk, acts);
+        self.work(context, actions);
     }
 
     pub(super) fn tell(
         &mut self,
-        desk: &mut SimWriterContext<'_>,
+        context: &mut SimWriterContext<'_>,
         input: LogWriterInput,
-        acts: &mut Vec<SimWriterAction>,
+        actions: &mut Vec<SimWriterAction>,
     ) {
         self.messages.push_back(input);
-        self.work(desk, acts);
+        self.work(context, actions);
     }
 
-    /// The disk is done with the command under way.
-    pub(super) fn disk_done(&mut self, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
+    /// Completes the disk command under way, unless the disk or the power fails, and lets the writer continue.
+    pub(super) fn disk_done(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
         let Some(output) = self.writing.take() else { return };
         let Some(command) = command_of(&output) else { return };
-        let input = if desk.random.chance(desk.surroundings.weather.disk_errors_per_mille) {
+
+        let input = if context.random.chance(context.environment.weather.disk_errors_per_mille) {
             LogWriterInput::Failed(step_of(&output))
         } else {
-            let input = self.write(desk, output);
-            if self.dies(desk, command, CrashTiming::Torn, acts) {
+            let input = self.write(context, output);
+            if self.dies(context, command, CrashTiming::Torn, actions) {
                 return;
             }
+
             // The `WriteOrder` bug skips the sync, so that a crash loses announced leaves.
-            if desk.surroundings.sabotage != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
-                desk.own.sync();
-                desk.fence.sync();
+            if context.environment.sabotage != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
+                context.own.sync();
+                context.fence.sync();
             }
-            if self.dies(desk, command, CrashTiming::After, acts) {
+            if self.dies(context, command, CrashTiming::After, actions) {
                 return;
             }
-            if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, desk.own.read().last.clone()) {
-                release(desk, &flushed, &head, acts);
+
+            // Others may see a head as soon as its note is on disk.
+            if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.read().last.clone()) {
+                release(context, &flushed, &head, actions);
             }
             input
         };
-        self.commands.extend(self.writer.step(desk.now, input));
-        self.work(desk, acts);
+
+        self.commands.extend(self.writer.step(context.now, input));
+        self.work(context, actions);
     }
 
-    pub(super) fn token_done(&mut self, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
+    pub(super) fn token_done(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
         let Some((checkpoint, timestamp)) = self.signing.take() else { return };
         if [CrashTiming::Torn, CrashTiming::After]
             .into_iter()
-            .any(|at| self.dies(desk, CrashableCommand::Sign, at, acts))
+            .any(|at| self.dies(context, CrashableCommand::Sign, at, actions))
         {
             return;
         }
-        let input = if desk.random.chance(desk.surroundings.weather.disk_errors_per_mille) {
+        let input = if context.random.chance(context.environment.weather.disk_errors_per_mille) {
             LogWriterInput::Failed(WriterStep::Sign)
         } else {
-            LogWriterInput::Signed(sign(desk.surroundings.keys(desk.hub), checkpoint, timestamp))
+            LogWriterInput::Signed(sign(context.environment.keys(context.hub), checkpoint, timestamp))
         };
-        self.tell(desk, input, acts);
+        self.tell(context, input, actions);
     }
 
     fn push_append(&mut self, append: Append, durability: Durability) {
@@ -247,122 +262,132 @@ impl LogWriter {
     }
 
     /// Processes commands first, then messages, until the disk is busy.
-    fn work(&mut self, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
+    fn work(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
         while self.writing.is_none() && !self.dead {
             if let Some(output) = self.commands.pop_front() {
-                self.carry_out(desk, output, acts);
+                self.carry_out(context, output, actions);
             } else if let Some(input) = self.messages.pop_front() {
-                self.commands.extend(self.writer.step(desk.now, input));
+                self.commands.extend(self.writer.step(context.now, input));
             } else {
-                return self.sleep(desk, acts);
+                return self.sleep(context, actions);
             }
         }
     }
 
-    fn sleep(&mut self, desk: &SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>) {
-        let Some(at) = self.writer.next_wakeup().map(|at| at.max(desk.now.millis + 1)) else { return };
-        if self.wakes_at.is_none_or(|wakes| wakes <= desk.now.millis || at < wakes) {
+    fn sleep(&mut self, context: &SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
+        let Some(at) = self.writer.next_wakeup().map(|at| at.max(context.now.millis + 1)) else { return };
+        if self.wakes_at.is_none_or(|wakes| wakes <= context.now.millis || at < wakes) {
             self.wakes_at = Some(at);
-            acts.push(SimWriterAction::At(at, Event::Wake(self.boot)));
+            actions.push(SimWriterAction::At(at, Event::Wake(self.boot)));
         }
     }
 
-    fn carry_out(&mut self, desk: &mut SimWriterContext<'_>, output: LogWriterOutput, acts: &mut Vec<SimWriterAction>) {
-        if command_of(&output).is_some_and(|command| self.dies(desk, command, CrashTiming::Before, acts)) {
+    /// Executes one command of the writer, unless power is set to fail just before it.
+    fn carry_out(
+        &mut self,
+        context: &mut SimWriterContext<'_>,
+        output: LogWriterOutput,
+        actions: &mut Vec<SimWriterAction>,
+    ) {
+        if command_of(&output).is_some_and(|command| self.dies(context, command, CrashTiming::Before, actions)) {
             return;
         }
-        let now = desk.now.millis;
+
+        let now = context.now.millis;
         match output {
+            // Disk and token take time, so these commands complete in a later event.
             LogWriterOutput::Queue(_)
             | LogWriterOutput::Persist(_)
             | LogWriterOutput::Fence { .. }
             | LogWriterOutput::PersistNote(_) => {
                 self.writing = Some(output);
-                acts.push(SimWriterAction::At(
-                    now + desk.surroundings.weather.disk_ms(desk.random),
-                    Event::DiskDone(self.boot),
-                ));
+                let done_at = now + context.environment.weather.disk_ms(context.random);
+                actions.push(SimWriterAction::At(done_at, Event::DiskDone(self.boot)));
             }
             LogWriterOutput::Sign { checkpoint, timestamp } => {
                 self.signing = Some((checkpoint, timestamp));
-                acts.push(SimWriterAction::At(
-                    now + desk.surroundings.weather.token_ms(desk.random),
-                    Event::TokenDone(self.boot),
-                ));
+                let done_at = now + context.environment.weather.token_ms(context.random);
+                actions.push(SimWriterAction::At(done_at, Event::TokenDone(self.boot)));
             }
-            LogWriterOutput::Answer { ticket, answer } => self.answer(desk, ticket, answer, acts),
+
+            // The others become actions of the hub at once.
+            LogWriterOutput::Answer { ticket, answer } => self.answer(context, ticket, answer, actions),
             LogWriterOutput::Announce { before, .. } => {
-                if let Some((flushed, head)) = &desk.own.read().last {
+                if let Some((flushed, head)) = &context.own.read().last {
                     let entries = flushed.entries.clone();
-                    acts.push(SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries }));
+                    actions.push(SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries }));
                 }
             }
-            LogWriterOutput::AskPeers => acts.push(SimWriterAction::AskPeers),
+            LogWriterOutput::AskPeers => actions.push(SimWriterAction::AskPeers),
             LogWriterOutput::GateOpened(opening) => {
-                acts.push(SimWriterAction::Report(HubObservation::GateOpened(opening)))
+                actions.push(SimWriterAction::Report(HubObservation::GateOpened(opening)))
             }
             LogWriterOutput::Restored { hub, head } => {
-                acts.push(SimWriterAction::PullBack { from: HubNo::of_hub(&hub), head })
+                actions.push(SimWriterAction::PullBack { from: HubNo::of_hub(&hub), head })
             }
             LogWriterOutput::Diverged { hub, head } => {
-                acts.push(SimWriterAction::Report(HubObservation::Contradicted { peer: HubNo::of_hub(&hub), head }));
+                actions.push(SimWriterAction::Report(HubObservation::Contradicted { peer: HubNo::of_hub(&hub), head }));
             }
             LogWriterOutput::Unaccounted { head } => {
-                acts.push(SimWriterAction::Report(HubObservation::Unaccounted(head)))
+                actions.push(SimWriterAction::Report(HubObservation::Unaccounted(head)))
             }
-            LogWriterOutput::Halted => acts.push(SimWriterAction::Report(HubObservation::Halted)),
+            LogWriterOutput::Halted => actions.push(SimWriterAction::Report(HubObservation::Halted)),
         }
     }
 
     /// Performs one atomic, unsynced write and returns the writer's completion event.
-    fn write(&mut self, desk: &mut SimWriterContext<'_>, output: LogWriterOutput) -> LogWriterInput {
+    fn write(&mut self, context: &mut SimWriterContext<'_>, output: LogWriterOutput) -> LogWriterInput {
         match output {
             LogWriterOutput::Queue(ticket) => {
-                self.queue(desk, ticket);
+                self.queue(context, ticket);
                 LogWriterInput::Queued(ticket)
             }
             LogWriterOutput::Persist(flush) => {
                 let head = flush.head;
-                self.persist(desk, flush);
+                self.persist(context, flush);
                 LogWriterInput::Persisted(head)
             }
             LogWriterOutput::Fence { old, new } => {
-                let held = *desk.fence.read();
-                let expected = held == old || held == Some(new);
-                if !expected && desk.surroundings.sabotage != Some(InjectedBug::Fence) {
+                // Compare and swap: any other value was written by a second process.
+                let stored = *context.fence.read();
+                let is_expected = stored == old || stored == Some(new);
+                if !is_expected && context.environment.sabotage != Some(InjectedBug::Fence) {
                     return LogWriterInput::Failed(WriterStep::FenceConflict);
                 }
-                desk.fence.write(|fence| *fence = Some(new));
+
+                context.fence.write(|fence| *fence = Some(new));
                 LogWriterInput::Fenced(new.head)
             }
             LogWriterOutput::PersistNote(signed) => {
                 let head = Head { size: signed.checkpoint.size, root: signed.checkpoint.root };
-                let note = signed.to_note(desk.surroundings.keys(desk.hub));
-                desk.own.write(|own| {
+                let note = signed.to_note(context.environment.keys(context.hub));
+                context.own.write(|own| {
                     own.last = own.pending.take().map(|flushed| (flushed, Arc::new(ReleasedHead { signed, note })));
                     own.signed = Some(head);
                 });
                 LogWriterInput::NotePersisted(head)
             }
+
+            // No other command is given to the disk.
             _ => LogWriterInput::Tick,
         }
     }
 
-    fn queue(&mut self, desk: &mut SimWriterContext<'_>, ticket: AppendTicket) {
+    fn queue(&mut self, context: &mut SimWriterContext<'_>, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
-        let row = desk.own.read().queue.last_key_value().map_or(0, |(row, _)| row + 1);
+        let row = context.own.read().queue.last_key_value().map_or(0, |(row, _)| row + 1);
         append.row = Some(row);
         let queued = QueuedLeaves { entries: append.entries.clone(), urgent: append.urgent };
-        desk.own.write(|own| {
+        context.own.write(|own| {
             own.queue.insert(row, queued);
         });
     }
 
-    fn persist(&mut self, desk: &mut SimWriterContext<'_>, flush: Flush) {
+    fn persist(&mut self, context: &mut SimWriterContext<'_>, flush: Flush) {
         let appends = || flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
         let rows: Vec<u64> = appends().filter_map(|append| append.row).collect();
         let entries = appends().flat_map(|append| append.entries.iter().cloned()).collect();
-        desk.own.write(|own| {
+        context.own.write(|own| {
             own.frontier = flush.after;
             own.pending = Some(FlushedBatch { head: flush.head, before: flush.before, entries });
             rows.iter().for_each(|row| drop(own.queue.remove(row)));
@@ -374,31 +399,36 @@ impl LogWriter {
         }
     }
 
+    /// Reports the outcome of an append: to the heartbeat for its own leaves, otherwise to the invariant checks.
     fn answer(
         &mut self,
-        desk: &SimWriterContext<'_>,
+        context: &SimWriterContext<'_>,
         ticket: AppendTicket,
         answer: AppendOutcome,
-        acts: &mut Vec<SimWriterAction>,
+        actions: &mut Vec<SimWriterAction>,
     ) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         append.answered = true;
-        let promised =
+        let is_acknowledged =
             matches!(answer, AppendOutcome::Signed { .. } | AppendOutcome::Pending { .. } | AppendOutcome::Queued);
+
         if let Some(beat) = append.beat.take() {
             // A HEADS leaf that timed out may still be written, so the next one must account for it.
-            let may_come = answer == AppendOutcome::Unavailable && matches!(beat, HeartbeatLeaf::Heads(_));
-            return acts.push(SimWriterAction::Beat { beat, written: promised || may_come });
+            let may_be_written = answer == AppendOutcome::Unavailable && matches!(beat, HeartbeatLeaf::Heads(_));
+            return actions.push(SimWriterAction::Beat { beat, written: is_acknowledged || may_be_written });
         }
+
         if let AppendOutcome::Signed { first, .. } = answer
-            && !is_at(desk, first, &append.entries)
+            && !is_at(context, first, &append.entries)
         {
-            acts.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
+            actions.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
         }
-        if promised {
+        if is_acknowledged {
             let leaves = append.entries.iter().map(|entry| entry.leaf.hash()).collect();
-            acts.push(SimWriterAction::Report(HubObservation::Promised { leaves, answer }));
+            actions.push(SimWriterAction::Report(HubObservation::Promised { leaves, answer }));
         }
+
+        // An append that the writer may still flush has to keep its entries.
         if !matches!(answer, AppendOutcome::Pending { .. } | AppendOutcome::Queued | AppendOutcome::Unavailable) {
             self.appends.remove(&ticket);
         }
@@ -406,34 +436,34 @@ impl LogWriter {
 
     fn dies(
         &mut self,
-        desk: &mut SimWriterContext<'_>,
+        context: &mut SimWriterContext<'_>,
         command: CrashableCommand,
         boundary: CrashTiming,
-        acts: &mut Vec<SimWriterAction>,
+        actions: &mut Vec<SimWriterAction>,
     ) -> bool {
         let here = CrashPoint { command, boundary };
-        self.dead |= desk.armed.take_if(|armed| *armed == here).is_some();
+        self.dead |= context.armed.take_if(|armed| *armed == here).is_some();
         if self.dead {
-            acts.push(SimWriterAction::Die(here));
+            actions.push(SimWriterAction::Die(here));
         }
         self.dead
     }
 }
 
 fn release(
-    desk: &SimWriterContext<'_>,
+    context: &SimWriterContext<'_>,
     flushed: &FlushedBatch,
     head: &Arc<ReleasedHead>,
-    acts: &mut Vec<SimWriterAction>,
+    actions: &mut Vec<SimWriterAction>,
 ) {
-    let forks = desk.surroundings.release(desk.hub, flushed.first(), &flushed.entries, head.as_ref().clone());
+    let forks = context.environment.release(context.hub, flushed.first(), &flushed.entries, head.as_ref().clone());
     let size = flushed.head.size.0;
     let leaves = flushed.entries.len();
-    acts.push(SimWriterAction::Report(HubObservation::Released { size, leaves, forks }));
+    actions.push(SimWriterAction::Report(HubObservation::Released { size, leaves, forks }));
 }
 
-fn is_at(desk: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
-    let archive = desk.surroundings.released(desk.hub);
+fn is_at(context: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
+    let archive = context.environment.released(context.hub);
     let there = archive.entries(BranchNo::default()).get(first.0 as usize..).unwrap_or_default();
     entries.len() <= there.len() && there.iter().zip(entries).all(|(there, entry)| there.leaf == entry.leaf)
 }

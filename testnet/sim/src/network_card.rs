@@ -93,10 +93,11 @@ impl NetworkCard {
     }
 
     /// Sends something over an open session.
-    pub(super) fn send(&mut self, surroundings: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
-        let weather = &surroundings.weather;
+    pub(super) fn send(&mut self, environment: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
+        let weather = &environment.weather;
         let lost = self.random.chance(weather.loss_per_mille);
-        let mut at = now + surroundings.links.latency_ms(self.no, to) + weather.jitter_ms(&mut self.random);
+        let mut at = now + environment.links.latency_ms(self.no, to) + weather.jitter_ms(&mut self.random);
+
         let Some(session) = self.sessions.get_mut(&to) else { return };
         let number = session.number;
         if matches!(body, SimMessage::Gossip(_)) {
@@ -112,6 +113,7 @@ impl NetworkCard {
             at = (at + if lost { RESENT_MS } else { 0 }).max(session.last_arrival);
             session.last_arrival = at;
         }
+
         self.post(to, at, number, body);
     }
 
@@ -135,6 +137,7 @@ impl DedupWindow {
             self.newest = number;
             return true;
         }
+
         let behind = self.newest - number;
         let Some(bit) = behind.checked_sub(1).and_then(|behind| 1u64.checked_shl(behind)) else { return false };
         let new = self.before & bit == 0;

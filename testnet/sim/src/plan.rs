@@ -68,17 +68,19 @@ impl SimulationPlan {
     /// A plan with all kinds of faults, in amounts chosen by the seed.
     pub(crate) fn chaos(seed: u64, hubs: usize) -> Self {
         let mut random = SeededRandom::of(seed, PART);
+
         // A few of everything in a small consortium, more of the ordinary faults in a large one.
-        let mut some = |many: usize| random.below(many as u64 + 1) as usize;
+        let mut up_to = |max: usize| random.below(max as u64 + 1) as usize;
         let faults = FaultCounts {
-            crashes: 1 + some(4) + hubs / 8,
-            absences: some(2) + hubs / 16,
-            partitions: some(3),
-            clock_jumps: some(2),
-            restores: some(2),
-            twins: some(1),
-            liars: some(hubs / 5),
+            crashes: 1 + up_to(4) + hubs / 8,
+            absences: up_to(2) + hubs / 16,
+            partitions: up_to(3),
+            clock_jumps: up_to(2),
+            restores: up_to(2),
+            twins: up_to(1),
+            liars: up_to(hubs / 5),
         };
+
         let weather = FailureRates {
             loss_per_mille: random.below(100),
             duplicates_per_mille: random.below(50),
@@ -86,6 +88,7 @@ impl SimulationPlan {
             disk_errors_per_mille: random.below(20),
             hangs_per_mille: random.below(5),
         };
+
         Self {
             seed,
             hubs,

@@ -74,10 +74,15 @@ impl SimHeartbeat {
         heads: impl Iterator<Item = LogHead>,
         random: &mut SeededRandom,
     ) -> Option<(Entry, HeartbeatLeaf)> {
-        let due = self.overdue.front().filter(|_| !self.writing)?;
+        if self.writing {
+            return None;
+        }
+        let due = self.overdue.front()?;
         self.writing = true;
+
         Some(match due {
             DueLeaf::Heads => {
+                // Work on a copy: the table changes only once the leaf has been written.
                 let mut table = self.table.clone();
                 let heads = table.name_moved(heads, HEADS_PER_LEAF_MAX);
                 let share = PublicShare::Heads(HeadsShare {
@@ -107,12 +112,15 @@ impl SimHeartbeat {
 
 /// Adds the heads in a HEADS leaf to `table`. Ignores other leaves.
 pub(super) fn name_all(table: &mut HeadsTable, hub: HubNo, entry: &Entry) {
-    let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
-    let share = opening.and_then(|opening| PublicShare::decode(&entry.leaf, &hub.log(), &opening.share).ok());
-    if let Some(PublicShare::Heads(share)) = share {
-        share.heads.into_iter().for_each(|head| {
+    if entry.leaf.kind != LeafKind::Heads {
+        return;
+    }
+    let Some(opening) = &entry.opening else { return };
+
+    if let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &hub.log(), &opening.share) {
+        for head in share.heads {
             table.advance(head);
-        });
+        }
     }
 }
 

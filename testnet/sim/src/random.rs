@@ -48,8 +48,8 @@ impl SeededRandom {
     }
 
     /// Returns a random element. The slice must not be empty.
-    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len() as u64) as usize]
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len() as u64) as usize]
     }
 
     /// 32 bytes.

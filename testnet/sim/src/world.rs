@@ -66,7 +66,7 @@ pub(super) enum SimIntervention {
 
 pub(crate) struct World {
     pub(super) plan: SimulationPlan,
-    pub(super) surroundings: SimEnvironment,
+    pub(super) environment: SimEnvironment,
     pub(super) hubs: Vec<Hub>,
     pub(super) now: Millis,
     pub(super) random: SeededRandom,
@@ -104,11 +104,13 @@ enum SimulationPhase {
 }
 
 impl World {
+    /// Creates the hubs, all switched off, and schedules the plan's starts, publishes and faults.
     pub(crate) fn new(plan: SimulationPlan) -> Self {
-        let surroundings = SimEnvironment::new(&plan);
-        let hubs = founding::hubs(plan.hubs).map(|no| Hub::new(no, &surroundings, plan.seed)).collect();
+        let environment = SimEnvironment::new(&plan);
+        let hubs = founding::hubs(plan.hubs).map(|no| Hub::new(no, &environment, plan.seed)).collect();
+
         let mut world = Self {
-            surroundings,
+            environment,
             hubs,
             now: 0,
             random: SeededRandom::of(plan.seed, PART),
@@ -128,6 +130,7 @@ impl World {
             is_parallel: false,
             plan,
         };
+
         world.schedule_plan();
         world
     }
@@ -151,7 +154,7 @@ impl World {
         match self.live(&mut progress) {
             Ok(()) => {
                 self.outcome.leaves =
-                    self.honest().map(|hub| self.surroundings.released(hub).size(BranchNo::default())).sum();
+                    self.honest().map(|hub| self.environment.released(hub).size(BranchNo::default())).sum();
                 self.outcome.lost = self.hubs.iter().map(|hub| hub.card.lost).sum();
                 self.outcome.events = self.hubs.iter().map(|hub| hub.events).sum();
                 self.outcome.trace = self.trace.finish(self.hubs.iter().map(|hub| hub.trace));
@@ -174,7 +177,7 @@ impl World {
 
     pub(super) fn start(&mut self, hub: HubNo) {
         if self.hubs[hub.index()].node.is_none() {
-            self.hubs[hub.index()].start(self.now, &self.surroundings);
+            self.hubs[hub.index()].start(self.now, &self.environment);
             self.dial();
             if !self.is_calm && self.random.chance(IMPATIENT_PER_MILLE) {
                 self.hubs[hub.index()].schedule(self.now + 1, Event::Publish { leaves: 1, urgent: true });
@@ -192,9 +195,10 @@ impl World {
             let pair = |b: HubNo| (a.min(b), a.max(b));
             match self.hubs[a.index()].asks_everybody() {
                 true => pairs.extend(founding::hubs(self.plan.hubs).filter(|b| *b != a).map(pair)),
-                false => pairs.extend(self.surroundings.links.neighbours(a).iter().copied().map(pair)),
+                false => pairs.extend(self.environment.links.neighbours(a).iter().copied().map(pair)),
             }
         }
+
         pairs.retain(|pair| self.can_talk(*pair));
         let over: Vec<_> = self.sessions.keys().filter(|pair| !pairs.contains(pair)).copied().collect();
         over.into_iter().for_each(|(a, b)| self.close(a, b));
@@ -227,42 +231,50 @@ impl World {
         self.control(self.now + LOOK_MS, SimIntervention::Look);
     }
 
+    /// Advances simulated time until the last phase is over, then checks the final state. Fails if an invariant
+    /// breaks, or if the hubs do not converge in time.
     fn live(&mut self, progress: &mut impl FnMut(Millis)) -> Result<(), InvariantViolation> {
         let end = self.plan.active_ms + 2 * self.plan.settle_ms + self.plan.quiet_ms;
+
         while self.stage != SimulationPhase::Over {
-            let control = self.controls.first_key_value().map(|((at, _), _)| *at);
-            let event = self.hubs.iter().filter_map(|hub| hub.agenda.next_at()).min();
-            let Some(next) = control.into_iter().chain(event).min() else { break };
+            let intervention_at = self.controls.first_key_value().map(|((at, _), _)| *at);
+            let event_at = self.hubs.iter().filter_map(|hub| hub.agenda.next_at()).min();
+            let Some(next) = intervention_at.into_iter().chain(event_at).min() else { break };
+
             let late = self.stage == SimulationPhase::Settling && next > self.plan.active_ms + self.plan.settle_ms;
             if late || next > end {
                 let what = self.first_difference().unwrap_or_else(|| "converged only after the last check".into());
                 return Err(InvariantViolation::Unequal(what));
             }
+
             self.now = next;
             progress(next);
-            if control == Some(next) {
-                if let Some((_, control)) = self.controls.pop_first() {
-                    self.do_control(control);
+            if intervention_at == Some(next) {
+                if let Some((_, intervention)) = self.controls.pop_first() {
+                    self.do_control(intervention);
                 }
             } else {
-                let until = (next + LATENCY_MIN_MS).min(control.unwrap_or(Millis::MAX));
+                // No message arrives within the minimum latency, so the hubs are independent for that long.
+                let until = (next + LATENCY_MIN_MS).min(intervention_at.unwrap_or(Millis::MAX));
                 self.let_live(until);
             }
             self.collect()?;
         }
+
+        // Each clock jump may give one hub its slots at a time of its own.
         let slot_times = 1 + self.plan.faults.clock_jumps as u32;
-        self.judge.at_rest(&self.surroundings, self.plan.quiet_ms, slot_times)
+        self.judge.at_rest(&self.environment, self.plan.quiet_ms, slot_times)
     }
 
     /// Runs every hub up to `until`. No new message can arrive before then, so the order does not matter.
     fn let_live(&mut self, until: Millis) {
-        let surroundings = &self.surroundings;
+        let environment = &self.environment;
         let busy = self.hubs.iter_mut().filter(|hub| hub.agenda.next_at().is_some_and(|at| at < until));
         if self.is_parallel {
             let busy: Vec<&mut Hub> = busy.collect();
-            busy.into_par_iter().with_min_len(BUSY_PER_TASK_MIN).for_each(|hub| hub.run(until, surroundings));
+            busy.into_par_iter().with_min_len(BUSY_PER_TASK_MIN).for_each(|hub| hub.run(until, environment));
         } else {
-            busy.for_each(|hub| hub.run(until, surroundings));
+            busy.for_each(|hub| hub.run(until, environment));
         }
     }
 
@@ -279,6 +291,7 @@ impl World {
             // Reuse the allocation.
             self.hubs[at].card.outbox = outbox;
         }
+
         facts.sort_by_key(|(at, hub, _)| (*at, *hub));
         for (at, hub, fact) in facts {
             self.trace.note(at, Some(hub), fact.to_string());
@@ -336,7 +349,7 @@ impl World {
     /// What still differs between honest hubs, or keeps one of them busy.
     fn first_difference(&self) -> Option<String> {
         let truth: Vec<(HubNo, u64)> =
-            self.honest().map(|log| (log, self.surroundings.released(log).size(BranchNo::default()))).collect();
+            self.honest().map(|log| (log, self.environment.released(log).size(BranchNo::default()))).collect();
         for (no, released) in &truth {
             let hub = &self.hubs[no.index()];
             let signed = hub.disk.own.read().signed.map_or(0, |head| head.size.0);

@@ -23,16 +23,16 @@ use super::{DuplicateWriter, Hub, Node, WriterInstance};
 
 impl Hub {
     /// Starts the node's writer on what the disk holds.
-    pub(super) fn start_writer(&mut self, surroundings: &SimEnvironment) {
-        self.start_writer_of(surroundings, WriterInstance::Node);
+    pub(super) fn start_writer(&mut self, environment: &SimEnvironment) {
+        self.start_writer_of(environment, WriterInstance::Node);
     }
 
     /// Starts a second process on a copy of the database. It finds the same fence.
-    pub(in super::super) fn start_twin(&mut self, surroundings: &SimEnvironment) {
+    pub(in super::super) fn start_twin(&mut self, environment: &SimEnvironment) {
         let own = JournaledValue::new(self.disk.own.read().clone());
         self.twin = Some(DuplicateWriter { own, writer: None });
         self.report(HubObservation::TwinStarted);
-        self.start_writer_of(surroundings, WriterInstance::Twin);
+        self.start_writer_of(environment, WriterInstance::Twin);
     }
 
     /// Ends the second process. What it had accepted and not signed goes into the node's durable queue.
@@ -74,7 +74,7 @@ impl Hub {
     }
 
     /// Appends the next heartbeat leaf that is due.
-    pub(super) fn beat(&mut self, surroundings: &SimEnvironment) {
+    pub(super) fn beat(&mut self, environment: &SimEnvironment) {
         let no = self.no;
         let now = self.wall();
         let Some(node) = &mut self.node else { return };
@@ -87,46 +87,47 @@ impl Hub {
         let heads = complete.filter_map(|(log, mirror)| mirror.newest(log));
         let heads = heads.filter(|head| engine.frozen_at(&head.log).is_none());
         if let Some((entry, beat)) = node.pulse.next(no, now, heads, &mut self.random) {
-            let append = |writer: &mut LogWriter, desk: &mut SimWriterContext<'_>, acts: &mut Vec<SimWriterAction>| {
-                writer.append(desk, vec![entry], false, Some(beat), acts);
-            };
-            self.with_writer(surroundings, WriterInstance::Node, append);
+            let append =
+                |writer: &mut LogWriter, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>| {
+                    writer.append(context, vec![entry], false, Some(beat), actions);
+                };
+            self.with_writer(environment, WriterInstance::Node, append);
         }
     }
 
-    pub(super) fn wake(&mut self, surroundings: &SimEnvironment, boot: BootNumber) {
-        self.with_boot(surroundings, boot, |writer, desk, acts| writer.tell(desk, WriterInput::Tick, acts));
+    pub(super) fn wake(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.with_boot(environment, boot, |writer, context, actions| writer.tell(context, WriterInput::Tick, actions));
     }
 
     /// Overrides the start-up check, as two operators can.
-    pub(super) fn open_gate(&mut self, surroundings: &SimEnvironment) {
-        self.with_writer(surroundings, WriterInstance::Node, |writer, desk, acts| {
-            writer.tell(desk, WriterInput::Override, acts)
+    pub(super) fn open_gate(&mut self, environment: &SimEnvironment) {
+        self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
+            writer.tell(context, WriterInput::Override, actions)
         });
     }
 
-    pub(super) fn disk_done(&mut self, surroundings: &SimEnvironment, boot: BootNumber) {
-        self.with_boot(surroundings, boot, LogWriter::disk_done);
+    pub(super) fn disk_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.with_boot(environment, boot, LogWriter::disk_done);
     }
 
-    pub(super) fn token_done(&mut self, surroundings: &SimEnvironment, boot: BootNumber) {
-        self.with_boot(surroundings, boot, LogWriter::token_done);
+    pub(super) fn token_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.with_boot(environment, boot, LogWriter::token_done);
     }
 
     /// Runs `work` on a writer, then performs the actions that it requested.
     pub(super) fn with_writer(
         &mut self,
-        surroundings: &SimEnvironment,
-        seat: WriterInstance,
+        environment: &SimEnvironment,
+        instance: WriterInstance,
         work: impl FnOnce(&mut LogWriter, &mut SimWriterContext<'_>, &mut Vec<SimWriterAction>),
     ) {
-        let Some(mut writer) = self.writer(seat).and_then(Option::take) else { return };
-        let mut acts = Vec::new();
-        self.at_desk(surroundings, seat, |desk| work(&mut writer, desk, &mut acts));
-        if let Some(place) = self.writer(seat) {
+        let Some(mut writer) = self.writer(instance).and_then(Option::take) else { return };
+        let mut actions = Vec::new();
+        self.at_desk(environment, instance, |context| work(&mut writer, context, &mut actions));
+        if let Some(place) = self.writer(instance) {
             *place = Some(writer);
         }
-        self.act(surroundings, seat, acts);
+        self.act(environment, instance, actions);
     }
 
     /// Handles a package of the hub's own log during recovery.
@@ -139,50 +140,50 @@ impl Hub {
     }
 
     /// Handles the end of a recovery response. Asks the same peer for more only if it made progress.
-    pub(super) fn pull_ended(&mut self, surroundings: &SimEnvironment, from: HubNo) {
+    pub(super) fn pull_ended(&mut self, environment: &SimEnvironment, from: HubNo) {
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(Recovery::has_progressed) {
-            self.pull_more(surroundings, from);
+            self.pull_more(environment, from);
         }
     }
 
     /// Asks a peer for what is still missing of the own log.
-    fn pull_more(&mut self, surroundings: &SimEnvironment, from: HubNo) {
+    fn pull_more(&mut self, environment: &SimEnvironment, from: HubNo) {
         let no = self.no;
         let now = self.now;
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) else { return };
         match recovery.request(no, now) {
-            Some(request) => self.send(surroundings, from, SimMessage::AskEntries(Box::new(request))),
-            None => self.finish_recovery(surroundings),
+            Some(request) => self.send(environment, from, SimMessage::AskEntries(Box::new(request))),
+            None => self.finish_recovery(environment),
         }
     }
 
     /// Asks another peer if the one that was asked keeps silent.
-    pub(super) fn go_on_recovering(&mut self, surroundings: &SimEnvironment) {
+    pub(super) fn go_on_recovering(&mut self, environment: &SimEnvironment) {
         let now = self.now;
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(|recovery| recovery.is_stalled(now)) {
             let peers = self.card.peers();
             if !peers.is_empty() {
                 let peer = *self.random.pick(&peers);
-                self.pull_more(surroundings, peer);
+                self.pull_more(environment, peer);
             }
         }
     }
 
-    fn start_writer_of(&mut self, surroundings: &SimEnvironment, seat: WriterInstance) {
+    fn start_writer_of(&mut self, environment: &SimEnvironment, instance: WriterInstance) {
         let boot = self.next_boot();
-        let mut acts = Vec::new();
+        let mut actions = Vec::new();
         let mut writer = None;
-        self.at_desk(surroundings, seat, |desk| writer = Some(LogWriter::start(boot, desk, &mut acts)));
-        if let Some(place) = self.writer(seat) {
+        self.at_desk(environment, instance, |context| writer = Some(LogWriter::start(boot, context, &mut actions)));
+        if let Some(place) = self.writer(instance) {
             *place = writer;
         }
-        self.act(surroundings, seat, acts);
+        self.act(environment, instance, actions);
     }
 
-    fn writer(&mut self, seat: WriterInstance) -> Option<&mut Option<LogWriter>> {
-        match seat {
+    fn writer(&mut self, instance: WriterInstance) -> Option<&mut Option<LogWriter>> {
+        match instance {
             WriterInstance::Node => self.node.as_mut().map(|node| &mut node.writer),
             WriterInstance::Twin => self.twin.as_mut().map(|twin| &mut twin.writer),
         }
@@ -190,50 +191,51 @@ impl Hub {
 
     fn with_boot(
         &mut self,
-        surroundings: &SimEnvironment,
+        environment: &SimEnvironment,
         boot: BootNumber,
         work: impl FnOnce(&mut LogWriter, &mut SimWriterContext<'_>, &mut Vec<SimWriterAction>),
     ) {
         let runs = |writer: Option<&mut Option<LogWriter>>| {
             writer.and_then(|writer| writer.as_ref()).is_some_and(|writer| writer.boot() == boot)
         };
-        let seat = [WriterInstance::Node, WriterInstance::Twin].into_iter().find(|seat| runs(self.writer(*seat)));
-        if let Some(seat) = seat {
-            self.with_writer(surroundings, seat, work);
+        let instance =
+            [WriterInstance::Node, WriterInstance::Twin].into_iter().find(|instance| runs(self.writer(*instance)));
+        if let Some(instance) = instance {
+            self.with_writer(environment, instance, work);
         }
     }
 
     fn at_desk(
         &mut self,
-        surroundings: &SimEnvironment,
-        seat: WriterInstance,
+        environment: &SimEnvironment,
+        instance: WriterInstance,
         work: impl FnOnce(&mut SimWriterContext<'_>),
     ) {
         let hub = self.no;
         let now = self.moment();
         // Power fails at the node's machine only.
         let mut never = None;
-        let (own, armed) = match (seat, &mut self.twin) {
+        let (own, armed) = match (instance, &mut self.twin) {
             (WriterInstance::Twin, Some(twin)) => (&mut twin.own, &mut never),
             _ => (&mut self.disk.own, &mut self.armed),
         };
         let fence = &mut self.disk.fence;
-        work(&mut SimWriterContext { hub, now, own, fence, armed, random: &mut self.random, surroundings });
+        work(&mut SimWriterContext { hub, now, own, fence, armed, random: &mut self.random, environment });
     }
 
-    fn act(&mut self, surroundings: &SimEnvironment, seat: WriterInstance, acts: Vec<SimWriterAction>) {
-        for act in acts {
+    fn act(&mut self, environment: &SimEnvironment, instance: WriterInstance, actions: Vec<SimWriterAction>) {
+        for act in actions {
             match act {
                 SimWriterAction::At(at, event) => self.schedule(at, event),
-                SimWriterAction::Announce(announced) => self.announce(surroundings, &announced),
+                SimWriterAction::Announce(announced) => self.announce(environment, &announced),
                 SimWriterAction::Beat { beat, written } => self.beat_answered(beat, written),
                 SimWriterAction::AskPeers => {
                     self.asked_at = self.now;
                     for peer in self.card.peers() {
-                        self.send(surroundings, peer, SimMessage::AskCheckpoint);
+                        self.send(environment, peer, SimMessage::AskCheckpoint);
                     }
                 }
-                SimWriterAction::PullBack { from, head } => self.pull_back(surroundings, seat, from, head),
+                SimWriterAction::PullBack { from, head } => self.pull_back(environment, instance, from, head),
                 SimWriterAction::Die(point) => {
                     self.report(HubObservation::Crashed(point));
                     return self.stop(self.now);
@@ -243,24 +245,28 @@ impl Hub {
         }
     }
 
-    fn announce(&mut self, surroundings: &SimEnvironment, flush: &SignedFlush) {
+    fn announce(&mut self, environment: &SimEnvironment, flush: &SignedFlush) {
         let checkpoint = &flush.head.signed.checkpoint;
         self.show_own(Head { size: checkpoint.size, root: checkpoint.root });
         if self.liar.as_ref().is_some_and(MaliciousHub::is_frozen) {
             return;
         }
+
         let message = self.card.make(announcement(self.no, flush).to_bytes());
         let other = self.liar.as_ref().and_then(|liar| liar.other_history(self.no, flush, &mut self.random));
-        let Some(other) = other else { return self.gossip(surroundings, None, &message) };
+        let Some(other) = other else { return self.gossip(environment, None, &message) };
+
+        // A forking hub releases both histories, and shows each to half of its peers.
         let first = LeafIndex(other.before.size().0);
-        let forks = surroundings.release(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
+        let forks = environment.release(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
         let size = other.head.signed.checkpoint.size.0;
         let leaves = other.entries.len();
         self.report(HubObservation::Released { size, leaves, forks });
+
         let other = self.card.make(announcement(self.no, &other).to_bytes());
         for (at, peer) in self.card.peers().into_iter().enumerate() {
             let message = if at % 2 == 0 { &message } else { &other };
-            self.send(surroundings, peer, SimMessage::Gossip(message.clone()));
+            self.send(environment, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
@@ -277,51 +283,63 @@ impl Hub {
         }
     }
 
-    fn pull_back(&mut self, surroundings: &SimEnvironment, seat: WriterInstance, peer: HubNo, head: Head) {
+    fn pull_back(&mut self, environment: &SimEnvironment, instance: WriterInstance, peer: HubNo, head: Head) {
         self.report(HubObservation::Behind { peer, head });
         let now = self.now;
         // Only the node recovers. A duplicate writer halts until an operator stops it.
-        let (WriterInstance::Node, Some(told)) = (seat, self.told.get(&peer).cloned()) else { return };
+        let (WriterInstance::Node, Some(reported_head)) = (instance, self.told.get(&peer).cloned()) else { return };
         let own = self.disk.own.read();
         let from = own.pending.as_ref().map_or(&own.frontier, |pending| &pending.before).clone();
         if let Some(node) = self.node.as_mut().filter(|node| node.recovery.is_none()) {
-            node.recovery = Some(Recovery::new(from, told, now));
-            self.pull_more(surroundings, peer);
+            node.recovery = Some(Recovery::new(from, reported_head, now));
+            self.pull_more(environment, peer);
         }
     }
 
     /// Adopts the recovered leaves, and queues again any unsigned local leaves that they do not include.
-    fn finish_recovery(&mut self, surroundings: &SimEnvironment) {
+    fn finish_recovery(&mut self, environment: &SimEnvironment) {
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.take()) else { return };
-        let before = self.disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.report(HubObservation::PulledBack { from: before, to: recovery.size().0 });
-        let held: BTreeSet<NodeHash> = {
-            let archive = surroundings.released(self.no);
+        let old_size = self.disk.own.read().signed.map_or(0, |head| head.size.0);
+        self.report(HubObservation::PulledBack { from: old_size, to: recovery.size().0 });
+
+        let recovered_leaves: BTreeSet<NodeHash> = {
+            let archive = environment.released(self.no);
             let entries = archive.entries(BranchNo::default()).iter().take(recovery.size().0 as usize);
             entries.map(|entry| entry.leaf.hash()).collect()
         };
+
         let checkpoint = &recovery.head.checkpoint;
         let signed = Head { size: checkpoint.size, root: checkpoint.root };
         self.disk.own.write(|own| {
-            let left: Vec<QueuedLeaves> = unsigned(own).collect();
-            own.queue.clear();
-            for queued in left {
-                let is_missing = |entry: &&Arc<Entry>| !held.contains(&entry.leaf.hash());
-                let entries: Arc<[_]> = queued.entries.iter().filter(is_missing).cloned().collect();
-                if !entries.is_empty() {
-                    enqueue(own, QueuedLeaves { entries, ..queued });
-                }
-            }
-            (own.frontier, own.signed) = (recovery.frontier, Some(signed));
-            (own.pending, own.last) = (None, None);
+            requeue_unsigned(own, &recovered_leaves);
+            own.frontier = recovery.frontier;
+            own.signed = Some(signed);
+            own.pending = None;
+            own.last = None;
         });
         self.disk.own.sync();
+
+        // Heartbeat and writer still have the state of the old log, so both start anew.
         self.show_own(signed);
-        let pulse = self.resume_pulse(surroundings);
+        let pulse = self.resume_pulse(environment);
         if let Some(node) = &mut self.node {
             node.pulse = pulse;
         }
-        self.start_writer(surroundings);
+        self.start_writer(environment);
+    }
+}
+
+/// Rebuilds the queue from the unsigned leaves that are not among `recovered_leaves`.
+fn requeue_unsigned(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
+    let appends: Vec<QueuedLeaves> = unsigned(own).collect();
+    own.queue.clear();
+
+    for queued in appends {
+        let is_missing = |entry: &&Arc<Entry>| !recovered_leaves.contains(&entry.leaf.hash());
+        let entries: Arc<[_]> = queued.entries.iter().filter(is_missing).cloned().collect();
+        if !entries.is_empty() {
+            enqueue(own, QueuedLeaves { entries, ..queued });
+        }
     }
 }
 

@@ -24,135 +24,156 @@ use super::super::surroundings::SimEnvironment;
 use super::{ANSWER_MS, Hub, WriterInstance};
 
 impl Hub {
-    pub(super) fn receive(&mut self, surroundings: &SimEnvironment, from: HubNo, body: SimMessage) {
+    /// Handles a message from a peer: answers a request, or passes a response to the sync engine or the writers.
+    pub(super) fn receive(&mut self, environment: &SimEnvironment, from: HubNo, body: SimMessage) {
         let peer = from.id();
         match body {
             SimMessage::Gossip(message) => {
                 if self.card.is_new(from, &message) {
-                    self.sync(surroundings, message.input(from, &surroundings.directory), Some(&message));
+                    self.sync(environment, message.input(from, &environment.directory), Some(&message));
                 }
             }
-            SimMessage::AskHeads(asked) => {
+
+            // Comparing the heads of all logs, and fetching the signed notes of those that differ.
+            SimMessage::AskHeads(digest) => {
                 if !self.withholds() {
-                    let answer = self.holdings.answer(&asked);
-                    self.send(surroundings, from, SimMessage::Heads(Box::new(answer)));
+                    let answer = self.holdings.answer(&digest);
+                    self.send(environment, from, SimMessage::Heads(Box::new(answer)));
                 }
             }
             SimMessage::Heads(answer) => {
                 let follow_up = self.holdings.follow_up(*answer);
                 for question in follow_up.questions {
-                    self.send(surroundings, from, SimMessage::AskHeads(Box::new(question)));
+                    self.send(environment, from, SimMessage::AskHeads(Box::new(question)));
                 }
                 if !follow_up.news.is_empty() {
-                    self.sync(surroundings, SyncEngineInput::Heads { from: peer, heads: follow_up.news }, None);
+                    self.sync(environment, SyncEngineInput::Heads { from: peer, heads: follow_up.news }, None);
                 }
             }
             SimMessage::AskNotes(wanted) => {
-                let notes = wanted.iter().filter_map(|wanted| self.wanted_note(surroundings, wanted)).collect();
-                self.send(surroundings, from, SimMessage::Notes(notes));
+                let notes = wanted.iter().filter_map(|wanted| self.wanted_note(environment, wanted)).collect();
+                self.send(environment, from, SimMessage::Notes(notes));
             }
             SimMessage::Notes(notes) => {
                 let notes = notes.iter().map(|(log, head)| (log.log(), head.note.clone())).collect();
-                self.sync(surroundings, SyncEngineInput::Notes { from: peer, notes }, None);
+                self.sync(environment, SyncEngineInput::Notes { from: peer, notes }, None);
             }
-            SimMessage::AskPath(request) if !self.withholds() => self.show_path(surroundings, from, &request),
+
+            // Finding the leaf at which a forked log diverges.
+            SimMessage::AskPath(request) if !self.withholds() => self.show_path(environment, from, &request),
             SimMessage::AskPath(_) => {}
             SimMessage::Path(answer) => {
                 let (log, index, path) = *answer;
-                self.sync(surroundings, SyncEngineInput::Path { from: peer, log: log.log(), index, path }, None);
+                self.sync(environment, SyncEngineInput::Path { from: peer, log: log.log(), index, path }, None);
             }
+
+            // The start-up check: before it signs, a hub asks how much of its own log the peers hold.
             SimMessage::AskCheckpoint => {
                 let mirror = self.disk.mirrors[from.index()];
                 let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.told_of_others(mirror.head));
-                let head = surroundings.released(from).head(mirror.branch, size);
-                self.send(surroundings, from, SimMessage::Checkpoint(head));
+                let head = environment.released(from).head(mirror.branch, size);
+                self.send(environment, from, SimMessage::Checkpoint(head));
             }
-            SimMessage::Checkpoint(Some(head)) => self.own_head(surroundings, peer, head.signed.clone()),
+            SimMessage::Checkpoint(Some(head)) => self.own_head(environment, peer, head.signed.clone()),
             SimMessage::Checkpoint(None) => {
-                self.tell_writers(surroundings, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
+                self.tell_writers(environment, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
             }
-            SimMessage::AskEntries(request) => self.serve(surroundings, from, &request),
+
+            // Fetching entries. A hub fetches its own log only to recover it.
+            SimMessage::AskEntries(request) => self.serve(environment, from, &request),
             SimMessage::Package(package) => {
                 let (log, bytes) = *package;
                 if log == self.no {
                     self.pulled(&bytes);
                 } else {
-                    self.sync(surroundings, SyncEngineInput::Package { from: peer, log: log.log(), bytes }, None);
+                    self.sync(environment, SyncEngineInput::Package { from: peer, log: log.log(), bytes }, None);
                 }
             }
-            SimMessage::EntriesEnd(log) if log == self.no => self.pull_ended(surroundings, from),
+            SimMessage::EntriesEnd(log) if log == self.no => self.pull_ended(environment, from),
             SimMessage::EntriesEnd(log) => {
-                self.sync(surroundings, SyncEngineInput::FetchEnded { from: peer, log: log.log() }, None)
+                self.sync(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log() }, None)
             }
         }
     }
 
     /// Steps the engine and does what it says. `gossip` is the message that an announcement came in.
-    pub(super) fn sync(&mut self, surroundings: &SimEnvironment, input: SyncEngineInput, gossip: Option<&Arc<Gossip>>) {
+    pub(super) fn sync(&mut self, environment: &SimEnvironment, input: SyncEngineInput, gossip: Option<&Arc<Gossip>>) {
         let now = self.wall();
         let Some(node) = &mut self.node else { return };
-        let shelf = StoredLogsView::new(surroundings, self.no, &self.disk);
-        for output in node.engine.step(now, input, &shelf) {
+        let stored_logs = StoredLogsView::new(environment, self.no, &self.disk);
+
+        for output in node.engine.step(now, input, &stored_logs) {
             if self.node.is_none() {
                 // Power failed while an earlier output was handled.
                 return;
             }
+
             match output {
+                // Only gossip that the engine has accepted is forwarded.
                 SyncEngineOutput::Report { verdict: GossipVerdict::Accept, from, .. } => {
                     if let Some(message) = gossip {
-                        self.gossip(surroundings, Some(HubNo::of_hub(&from)), message);
+                        self.gossip(environment, Some(HubNo::of_hub(&from)), message);
                     }
                 }
                 SyncEngineOutput::Report { .. } => {}
                 SyncEngineOutput::AskHeads(peer) => {
-                    self.ask_checkpoint(surroundings, HubNo::of_hub(&peer));
+                    self.ask_checkpoint(environment, HubNo::of_hub(&peer));
                     let question = self.holdings.question();
-                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskHeads(Box::new(question)));
+                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskHeads(Box::new(question)));
                 }
                 SyncEngineOutput::AskNotes { peer, wanted } => {
-                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskNotes(wanted.into()));
+                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskNotes(wanted.into()));
                 }
                 SyncEngineOutput::Fetch { peer, log, from, to, head } => {
                     let request = EntriesRequest { log: HubNo::of_log(&log), from, to, head };
-                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskEntries(Box::new(request)));
+                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskEntries(Box::new(request)));
                 }
-                SyncEngineOutput::Commit(commit) => self.commit(surroundings, &commit),
-                SyncEngineOutput::OwnHead { from, head, .. } => self.own_head(surroundings, from, *head),
+                SyncEngineOutput::Commit(commit) => self.commit(environment, &commit),
+                SyncEngineOutput::OwnHead { from, head, .. } => self.own_head(environment, from, *head),
                 SyncEngineOutput::Misbehaviour { peer, what } => {
                     self.report(HubObservation::Accused { peer: HubNo::of_hub(&peer), what });
                 }
                 SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                     let request = PathRequest { log: HubNo::of_log(&log), index, size, root };
-                    self.send(surroundings, HubNo::of_hub(&peer), SimMessage::AskPath(Box::new(request)));
+                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskPath(Box::new(request)));
                 }
                 SyncEngineOutput::Convicted { at, evidence } => self.convict(at, *evidence),
-                SyncEngineOutput::Testify(evidence) => self.testify(surroundings, *evidence),
+                SyncEngineOutput::Testify(evidence) => self.testify(environment, *evidence),
             }
         }
     }
 
-    fn commit(&mut self, surroundings: &SimEnvironment, commit: &MirrorCommit) {
+    /// Extends a mirror by leaves that the sync engine has verified. Reports leaves that do not fit.
+    fn commit(&mut self, environment: &SimEnvironment, commit: &MirrorCommit) {
         let log = HubNo::of_log(&commit.log);
-        let held = self.disk.mirrors[log.index()];
+        let previous = self.disk.mirrors[log.index()];
         let first = commit.first;
-        if held.size != first.0 {
-            return self.report(HubObservation::Disjoint { log, held: held.size, first: first.0 });
+        if previous.size != first.0 {
+            return self.report(HubObservation::Disjoint { log, held: previous.size, first: first.0 });
         }
-        let archive = surroundings.released(log);
-        let branch = archive.find(held.branch, first, commit.entries.iter().map(CheckedEntry::entry));
+
+        // A simulated mirror stores no leaves, only its position in the archive of all released ones.
+        let archive = environment.released(log);
+        let branch = archive.find(previous.branch, first, commit.entries.iter().map(CheckedEntry::entry));
         let Some(branch) = branch else { return self.report(HubObservation::Invented(log)) };
         drop(archive);
+
+        // The mirror's head advances only once all leaves under it have arrived.
         let size = commit.frontier.size().0;
         let checkpoint = &commit.checkpoint.checkpoint;
-        let complete = checkpoint.size.0 == size;
-        let (head, root) = if complete { (size, Some(checkpoint.root)) } else { (held.head, held.root) };
+        let reaches_head = checkpoint.size.0 == size;
+        let (head, root) = if reaches_head { (size, Some(checkpoint.root)) } else { (previous.head, previous.root) };
         let mirror = Mirror { branch, size, head, root };
         self.disk.mirrors[log.index()] = mirror;
-        mirror.newest(log).into_iter().for_each(|head| self.holdings.advance(head));
-        let counts = |entry: &CheckedEntry| {
-            entry.leaf().kind != LeafKind::Heads || surroundings.sabotage == Some(InjectedBug::Heads)
+        if let Some(head) = mirror.newest(log) {
+            self.holdings.advance(head);
+        }
+
+        // A HEADS leaf must not trigger another one, or hubs would confirm each other for ever.
+        let is_noteworthy = |entry: &CheckedEntry| {
+            entry.leaf().kind != LeafKind::Heads || environment.sabotage == Some(InjectedBug::Heads)
         };
-        if commit.entries.iter().any(counts) {
+        if commit.entries.iter().any(is_noteworthy) {
             let now = self.wall();
             if let Some(node) = &mut self.node {
                 node.pulse.noteworthy_change(now);
@@ -161,21 +182,21 @@ impl Hub {
     }
 
     /// Asks a peer for its checkpoint of this hub's log, if a start-up check is still running.
-    pub(super) fn ask_checkpoint(&mut self, surroundings: &SimEnvironment, peer: HubNo) {
+    pub(super) fn ask_checkpoint(&mut self, environment: &SimEnvironment, peer: HubNo) {
         let opens = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(LogWriter::gate_is_open);
         let node_waits = self.node.as_ref().is_some_and(|node| !opens(&node.writer));
         if node_waits || self.twin.as_ref().is_some_and(|twin| !opens(&twin.writer)) {
             self.asked_at = self.now;
-            self.send(surroundings, peer, SimMessage::AskCheckpoint);
+            self.send(environment, peer, SimMessage::AskCheckpoint);
         }
     }
 
     /// Starts a new round of checkpoint requests once the previous one has timed out.
-    pub(super) fn ask_again(&mut self, surroundings: &SimEnvironment) {
+    pub(super) fn ask_again(&mut self, environment: &SimEnvironment) {
         let peers = self.card.peers();
         if self.now >= self.asked_at + ANSWER_MS && !peers.is_empty() {
-            self.tell_writers(surroundings, &WriterInput::PeersAsked);
-            peers.into_iter().for_each(|peer| self.ask_checkpoint(surroundings, peer));
+            self.tell_writers(environment, &WriterInput::PeersAsked);
+            peers.into_iter().for_each(|peer| self.ask_checkpoint(environment, peer));
         }
     }
 
@@ -194,11 +215,11 @@ impl Hub {
         }
     }
 
-    pub(super) fn shelf<'a>(&'a self, surroundings: &'a SimEnvironment) -> StoredLogsView<'a> {
-        StoredLogsView::new(surroundings, self.no, &self.disk)
+    pub(super) fn shelf<'a>(&'a self, environment: &'a SimEnvironment) -> StoredLogsView<'a> {
+        StoredLogsView::new(environment, self.no, &self.disk)
     }
 
-    fn wanted_note(&self, surroundings: &SimEnvironment, wanted: &WantedNote) -> Option<(HubNo, Arc<ReleasedHead>)> {
+    fn wanted_note(&self, environment: &SimEnvironment, wanted: &WantedNote) -> Option<(HubNo, Arc<ReleasedHead>)> {
         let log = HubNo::of_log(&wanted.log);
         let (branch, newest) = if log == self.no {
             (BranchNo::default(), self.told_size())
@@ -207,7 +228,11 @@ impl Hub {
             (mirror.branch, mirror.head)
         };
         let size = wanted.size.map_or(newest, |size| size.0);
-        let head = surroundings.released(log).head(branch, size).filter(|_| size <= newest)?;
+        if size > newest {
+            return None;
+        }
+
+        let head = environment.released(log).head(branch, size)?;
         Some((log, head))
     }
 
@@ -231,7 +256,7 @@ impl Hub {
         self.liar.as_ref().is_some_and(MaliciousHub::withholds)
     }
 
-    fn serve(&mut self, surroundings: &SimEnvironment, to: HubNo, request: &EntriesRequest) {
+    fn serve(&mut self, environment: &SimEnvironment, to: HubNo, request: &EntriesRequest) {
         if self.withholds() {
             return;
         }
@@ -243,39 +268,41 @@ impl Hub {
         };
         if held >= request.head.0 {
             let range = request.from.0..request.to.0;
-            let packages = surroundings.released(request.log).packages(branch, range, request.head);
+            let packages = environment.released(request.log).packages(branch, range, request.head);
             for bytes in packages {
-                self.send(surroundings, to, SimMessage::Package(Box::new((request.log, bytes))));
+                self.send(environment, to, SimMessage::Package(Box::new((request.log, bytes))));
             }
         }
-        self.send(surroundings, to, SimMessage::EntriesEnd(request.log));
+        self.send(environment, to, SimMessage::EntriesEnd(request.log));
     }
 
     /// Compares a head of the own log with the disk, as the node does, and tells the gate.
-    fn own_head(&mut self, surroundings: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
-        let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
+    fn own_head(&mut self, environment: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
+        let reported = Head { size: head.checkpoint.size, root: head.checkpoint.root };
         self.told.insert(HubNo::of_hub(&from), head);
         let own = self.disk.own.read();
         let signed = own.signed.map_or(0, |head| head.size.0);
-        let prefix =
-            (told.size.0 <= signed).then(|| surroundings.released(self.no).frontier(BranchNo::default(), told.size.0));
+        let prefix = (reported.size.0 <= signed)
+            .then(|| environment.released(self.no).frontier(BranchNo::default(), reported.size.0));
         let view = match prefix {
-            Some(prefix) if prefix.root() != told.root => PeerHeadReport::Contradicts(told),
-            _ => PeerHeadReport::Head(told),
+            Some(prefix) if prefix.root() != reported.root => PeerHeadReport::Contradicts(reported),
+            _ => PeerHeadReport::Head(reported),
         };
-        self.tell_writers(surroundings, &WriterInput::PeerHead { hub: from, view });
+        self.tell_writers(environment, &WriterInput::PeerHead { hub: from, view });
     }
 
-    fn tell_writers(&mut self, surroundings: &SimEnvironment, input: &WriterInput) {
-        for seat in [WriterInstance::Node, WriterInstance::Twin] {
-            self.with_writer(surroundings, seat, |writer, desk, acts| writer.tell(desk, input.clone(), acts));
+    fn tell_writers(&mut self, environment: &SimEnvironment, input: &WriterInput) {
+        for instance in [WriterInstance::Node, WriterInstance::Twin] {
+            self.with_writer(environment, instance, |writer, context, actions| {
+                writer.tell(context, input.clone(), actions)
+            });
         }
     }
 }
 
 /// Read-only view of a hub's stored logs, for the sync engine.
 pub(super) struct StoredLogsView<'a> {
-    surroundings: &'a SimEnvironment,
+    environment: &'a SimEnvironment,
     no: HubNo,
     own: u64,
     mirrors: &'a [Mirror],
@@ -283,16 +310,16 @@ pub(super) struct StoredLogsView<'a> {
 
 /// Read-only view of one stored log.
 pub(super) struct StoredLogView<'a> {
-    surroundings: &'a SimEnvironment,
+    environment: &'a SimEnvironment,
     log: HubNo,
     branch: BranchNo,
     size: u64,
 }
 
 impl<'a> StoredLogsView<'a> {
-    fn new(surroundings: &'a SimEnvironment, no: HubNo, disk: &'a Disk) -> Self {
+    fn new(environment: &'a SimEnvironment, no: HubNo, disk: &'a Disk) -> Self {
         let own = disk.own.read().signed.map_or(0, |head| head.size.0);
-        Self { surroundings, no, own, mirrors: &disk.mirrors }
+        Self { environment, no, own, mirrors: &disk.mirrors }
     }
 
     pub(super) fn volume(&self, log: &LogId) -> Option<StoredLogView<'a>> {
@@ -300,7 +327,7 @@ impl<'a> StoredLogsView<'a> {
         let mirror = self.mirrors.get(log.index())?;
         let (branch, size) =
             if log == self.no { (BranchNo::default(), self.own) } else { (mirror.branch, mirror.size) };
-        (size > 0).then_some(StoredLogView { surroundings: self.surroundings, log, branch, size })
+        (size > 0).then_some(StoredLogView { environment: self.environment, log, branch, size })
     }
 }
 
@@ -317,11 +344,11 @@ impl StoredLogTrees for StoredLogsView<'_> {
 
     fn root(&self, log: &LogId, size: TreeSize) -> Option<NodeHash> {
         let volume = self.volume(log).filter(|volume| volume.size >= size.0)?;
-        self.surroundings.released(volume.log).root(volume.branch, size.0)
+        self.environment.released(volume.log).root(volume.branch, size.0)
     }
 
     fn contradicted(&self, heads: &[LogHead]) -> Vec<LogHead> {
-        let forked = self.surroundings.forked();
+        let forked = self.environment.forked();
         if forked.is_empty() {
             return Vec::new();
         }
@@ -334,6 +361,6 @@ impl StoredLogTrees for StoredLogsView<'_> {
 impl NodeSource for StoredLogView<'_> {
     fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
         let end = index.checked_add(1)?.checked_mul(1u64.checked_shl(u32::from(level))?)?;
-        if end <= self.size { self.surroundings.released(self.log).node(self.branch, level, index) } else { None }
+        if end <= self.size { self.environment.released(self.log).node(self.branch, level, index) } else { None }
     }
 }

@@ -26,30 +26,30 @@ impl Hub {
     }
 
     /// Writes an EVIDENCE leaf, unless the log has it or it is on its way.
-    pub(super) fn testify(&mut self, surroundings: &SimEnvironment, share: EvidenceShare) {
+    pub(super) fn testify(&mut self, environment: &SimEnvironment, share: EvidenceShare) {
         let share = PublicShare::Evidence(Box::new(share));
-        if !self.says(surroundings, &share.to_bytes()) {
+        if !self.says(environment, &share.to_bytes()) {
             let entry = public_entry(self.no, self.wall(), &share, Binding([0; 32]), &mut self.random);
-            self.with_writer(surroundings, WriterInstance::Node, |writer, desk, acts| {
-                writer.append(desk, vec![entry], true, None, acts);
+            self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
+                writer.append(context, vec![entry], true, None, actions);
             });
         }
     }
 
     /// Answers a peer that looks for the leaf in which two histories part.
-    pub(super) fn show_path(&mut self, surroundings: &SimEnvironment, to: HubNo, request: &PathRequest) {
-        let shelf = self.shelf(surroundings);
+    pub(super) fn show_path(&mut self, environment: &SimEnvironment, to: HubNo, request: &PathRequest) {
+        let shelf = self.shelf(environment);
         let path = shelf.volume(&request.log.log()).and_then(|volume| {
-            let root = surroundings.released(request.log).root(volume.branch(), request.size.0);
+            let root = environment.released(request.log).root(volume.branch(), request.size.0);
             let same = root == Some(request.root);
             same.then(|| LeafPath::of(&volume, request.index, request.size).ok())?
         });
-        self.send(surroundings, to, SimMessage::Path(Box::new((request.log, request.index, path))));
+        self.send(environment, to, SimMessage::Path(Box::new((request.log, request.index, path))));
     }
 
-    fn says(&self, surroundings: &SimEnvironment, share: &[u8]) -> bool {
+    fn says(&self, environment: &SimEnvironment, share: &[u8]) -> bool {
         let own = self.disk.own.read();
-        let archive = surroundings.released(self.no);
+        let archive = environment.released(self.no);
         let waiting = own.pending.iter().map(|pending| &pending.entries);
         let waiting =
             waiting.chain(own.queue.values().map(|queued| &queued.entries)).flat_map(|entries| entries.iter());
