@@ -54,12 +54,14 @@ pub(crate) fn replay_with(
     let mut arguments: Vec<OsString> = bundles.iter().map(Into::into).collect();
     arguments.extend(["--json", "--consortium", consortium].map(Into::into));
     arguments.extend(options.iter().map(Into::into));
+
     let mut command = programs.command("cresset-audit");
     let output = output(command.arg("replay").args(&arguments)).context("cannot run cresset-audit")?;
     let code = output.status.code().unwrap_or(-1);
     if code != 0 && code < VERDICT_MIN {
         bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
     }
+
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is not valid JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
     compare_with_second_verifier(&arguments, &verdict, code)?;
@@ -118,8 +120,8 @@ fn compare_with_second_verifier(arguments: &[OsString], verdict: &str, code: i32
     };
     let second = output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
     if second.status.code() != Some(code) {
-        let said = [second.stdout, second.stderr].concat();
-        bail!("cresset-audit says {verdict}, but the Python verifier:\n{}", String::from_utf8_lossy(&said));
+        let printed = [second.stdout, second.stderr].concat();
+        bail!("cresset-audit says {verdict}, but the Python verifier:\n{}", String::from_utf8_lossy(&printed));
     }
     Ok(())
 }
@@ -137,17 +139,25 @@ pub(crate) fn wait_until_witnessed(
     const DEADLINE: Duration = Duration::from_secs(240);
     /// Exports are expensive, and heartbeats come once a minute.
     const PAUSE: Duration = Duration::from_secs(10);
+
     let bundles: Vec<PathBuf> = network.hubs().map(|hub| directory.join(hub.site.country.to_lowercase())).collect();
-    let until = format!("--until={until}");
-    let partner = partner_roster.map(|file| format!("--partner-roster={}", file.display()));
-    let options = Vec::from_iter(["--confirmed-by=any", until.as_str()].into_iter().chain(partner.as_deref()));
+    let until_option = format!("--until={until}");
+    let partner_option = partner_roster.map(|file| format!("--partner-roster={}", file.display()));
+    let mut options = vec!["--confirmed-by=any", until_option.as_str()];
+    options.extend(partner_option.as_deref());
+
     eventually("the verdict WITNESSED", DEADLINE, || {
         std::thread::sleep(PAUSE);
+
+        // Each attempt replaces the bundles of the one before.
         if directory.exists() {
             std::fs::remove_dir_all(directory)?;
         }
         std::fs::create_dir(directory)?;
-        network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+        for (hub, bundle) in network.hubs().zip(&bundles) {
+            hub.export(bundle)?;
+        }
+
         let replay = replay_with(programs, &bundles, consortium, &options)?;
         if replay.code != 0 {
             bail!("the verdict is {}:{}", replay.verdict, replay.findings());

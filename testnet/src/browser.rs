@@ -30,19 +30,24 @@ impl Browser {
     pub(crate) async fn sign_in(hub: Hub<'_>) -> Result<Self> {
         let link: Link = serde_json::from_slice(&hub.run(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
         let (origin, code) = link.url.split_once("/signin/link?code=").context("unexpected sign-in link")?;
+
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let tls = rustls::ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
         // The console is plain HTTP on loopback; the client cannot be built without TLS settings.
         let tls = tls.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
         let client = || Client::builder().use_preconfigured_tls(tls.clone()).no_proxy();
-        let door = client().redirect(redirect::Policy::none()).build()?.post(format!("{origin}/signin/link"));
-        let response = door.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
+
+        let request = client().redirect(redirect::Policy::none()).build()?.post(format!("{origin}/signin/link"));
+        let response = request.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
         let cookie =
             response.headers().get(SET_COOKIE).context("the sign-in link returned no session cookie")?.to_str()?;
         let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
+
         let for_forms = client().pool_max_idle_per_host(0).build()?;
         let mut browser =
             Self { http: client().build()?, for_forms, origin: origin.to_owned(), cookie, token: String::new() };
+
+        // Every form needs the session's token, which any page contains.
         let html = browser.open(get("/health")).await?;
         let token = html.split_once(r#"name="token" value=""#).and_then(|(_, rest)| rest.split_once('"'));
         browser.token = token.context("the page has no form token")?.0.to_owned();

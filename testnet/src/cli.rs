@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use cresset_sim::command::{self as simulate, SimulateArgs};
 use cresset_test_support::ports;
 
@@ -77,41 +77,7 @@ enum Command {
         count: u16,
     },
     /// Run an end-to-end scenario on a new network.
-    Scenario {
-        /// The scenario to run.
-        scenario: Scenario,
-        /// Directory of the network; a new temporary one by default.
-        #[arg(long, value_name = "DIRECTORY")]
-        dir: Option<PathBuf>,
-        /// Keep the files: bundles, logs, tokens.
-        #[arg(long)]
-        keep: bool,
-        /// Random seed for the timing of faults.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-        /// Number of hubs in the `fork` scenario.
-        #[arg(long, default_value_t = 10)]
-        hubs: usize,
-        /// Repetitions of each fault in `restore` and `token-faults`.
-        #[arg(long, default_value_t = 1)]
-        rounds: usize,
-        /// Size of the file in `attachments`, in MiB. The run needs three times as much room.
-        #[arg(long, default_value_t = 96, value_parser = clap::value_parser!(u64).range(64..65_536))]
-        mib: u64,
-        /// Number of attributes of each event in `large`.
-        #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(2..=200_000))]
-        attributes: u32,
-        /// Parts of `restore` or `bridged`, separated by commas; all by default. An unknown name lists them.
-        #[arg(long, value_name = "PARTS", value_delimiter = ',')]
-        only: Vec<String>,
-        /// Directory with the programs that `upgrade` starts from; the current ones by default. Repeat it, oldest first, to run
-        /// hubs of different releases side by side. In `bridged`, the partner runs them.
-        #[arg(long, value_name = "DIRECTORY")]
-        from: Vec<PathBuf>,
-        /// Directory with the frozen releases whose data `upgrade` and `adoption` open; testnet/releases by default.
-        #[arg(long, value_name = "DIRECTORY")]
-        releases: Option<PathBuf>,
-    },
+    Scenario(ScenarioArgs),
     /// Take real hubs through changes, disturbances and restrictions, and compare what they serve with a reference model.
     Model {
         #[command(flatten)]
@@ -170,6 +136,43 @@ enum Command {
     /// Freeze a release, or check the current programs against a frozen one.
     #[command(subcommand)]
     Release(ReleaseCommand),
+}
+
+#[derive(Debug, Args)]
+struct ScenarioArgs {
+    /// The scenario to run.
+    scenario: Scenario,
+    /// Directory of the network; a new temporary one by default.
+    #[arg(long, value_name = "DIRECTORY")]
+    dir: Option<PathBuf>,
+    /// Keep the files: bundles, logs, tokens.
+    #[arg(long)]
+    keep: bool,
+    /// Random seed for the timing of faults.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Number of hubs in the `fork` scenario.
+    #[arg(long, default_value_t = 10)]
+    hubs: usize,
+    /// Repetitions of each fault in `restore` and `token-faults`.
+    #[arg(long, default_value_t = 1)]
+    rounds: usize,
+    /// Size of the file in `attachments`, in MiB. The run needs three times as much room.
+    #[arg(long, default_value_t = 96, value_parser = clap::value_parser!(u64).range(64..65_536))]
+    mib: u64,
+    /// Number of attributes of each event in `large`.
+    #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(2..=200_000))]
+    attributes: u32,
+    /// Parts of `restore` or `bridged`, separated by commas; all by default. An unknown name lists them.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Directory with the programs that `upgrade` starts from; the current ones by default. Repeat it, oldest first, to run
+    /// hubs of different releases side by side. In `bridged`, the partner runs them.
+    #[arg(long, value_name = "DIRECTORY")]
+    from: Vec<PathBuf>,
+    /// Directory with the frozen releases whose data `upgrade` and `adoption` open; testnet/releases by default.
+    #[arg(long, value_name = "DIRECTORY")]
+    releases: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -246,6 +249,7 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
+/// Runs a parsed command line.
 fn run(command: Command) -> Result<()> {
     match command {
         Command::Up(options) => up::run(&options),
@@ -254,94 +258,9 @@ fn run(command: Command) -> Result<()> {
         Command::Hub { country, action, dir } => detached::act(&dir, &country, &action),
         Command::Roster { dir, options } => detached::change_roster(&dir, &options),
         Command::Ports { count } => print_ports(count),
-        Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
-            in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed))
-        }
-        Command::Scenario { scenario: Scenario::Fork, dir, keep, hubs, .. } => {
-            in_directory(dir, "fork", keep, |directory| fork::run(directory, hubs))
-        }
-        Command::Scenario { scenario: Scenario::Policy, dir, keep, .. } => {
-            in_directory(dir, "policy", keep, policy::run)
-        }
-        Command::Scenario { scenario: Scenario::PolicyExamples, dir, keep, .. } => {
-            in_directory(dir, "policy-examples", keep, policy_examples::run)
-        }
-        Command::Scenario { scenario: Scenario::TenYears, dir, keep, .. } => {
-            in_directory(dir, "ten-years", keep, ten_years::run)
-        }
-        Command::Scenario { scenario: Scenario::Renewal, dir, keep, .. } => {
-            in_directory(dir, "renewal", keep, renewal::run)
-        }
-        Command::Scenario { scenario: Scenario::Restore, dir, keep, seed, rounds, only, .. } => {
-            let only = parts(&only);
-            in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
-        }
-        Command::Scenario { scenario: Scenario::DiskLoss, dir, keep, .. } => {
-            in_directory(dir, "disk-loss", keep, disk_loss::run)
-        }
-        Command::Scenario { scenario: Scenario::TokenFaults, dir, keep, rounds, .. } => {
-            in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
-        }
-        Command::Scenario { scenario: Scenario::Withdrawal, dir, keep, .. } => {
-            in_directory(dir, "withdrawal", keep, withdrawal::run)
-        }
-        Command::Scenario { scenario: Scenario::Restrictions, dir, keep, .. } => {
-            in_directory(dir, "restrictions", keep, restrictions::run)
-        }
-        Command::Scenario { scenario: Scenario::Diagnosis, dir, keep, .. } => {
-            in_directory(dir, "diagnosis", keep, diagnosis::run)
-        }
-        Command::Scenario { scenario: Scenario::Firewalls, dir, keep, .. } => {
-            in_directory(dir, "firewalls", keep, firewalls::run)
-        }
-        Command::Scenario { scenario: Scenario::EarlyWarning, dir, keep, .. } => {
-            in_directory(dir, "early-warning", keep, early_warning::run)
-        }
-        Command::Scenario { scenario: Scenario::Desk, dir, keep, .. } => in_directory(dir, "desk", keep, desk::run),
-        Command::Scenario { scenario: Scenario::Files, dir, keep, .. } => in_directory(dir, "files", keep, files::run),
-        Command::Scenario { scenario: Scenario::Attachments, dir, keep, mib, .. } => {
-            in_directory(dir, "attachments", keep, |directory| attachments::run(directory, mib))
-        }
-        Command::Scenario { scenario: Scenario::Formats, dir, keep, .. } => {
-            in_directory(dir, "formats", keep, formats::run)
-        }
-        Command::Scenario { scenario: Scenario::Standing, dir, keep, seed, .. } => {
-            in_directory(dir, "standing", keep, |directory| standing::run(directory, seed))
-        }
-        Command::Scenario { scenario: Scenario::History, dir, keep, .. } => {
-            in_directory(dir, "history", keep, history::run)
-        }
-        Command::Scenario { scenario: Scenario::Members, dir, keep, .. } => {
-            in_directory(dir, "members", keep, members::run)
-        }
-        Command::Scenario { scenario: Scenario::National, dir, keep, .. } => {
-            in_directory(dir, "national", keep, national::run)
-        }
-        Command::Scenario { scenario: Scenario::Ring, dir, keep, .. } => in_directory(dir, "ring", keep, ring::run),
-        Command::Scenario { scenario: Scenario::Large, dir, keep, attributes, .. } => {
-            in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize))
-        }
-        Command::Scenario { scenario: Scenario::Transfers, dir, keep, seed, .. } => {
-            in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed))
-        }
-        Command::Scenario { scenario: Scenario::Bridged, dir, keep, only, from, .. } => {
-            let only = parts(&only);
-            in_directory(dir, "bridged", keep, |directory| {
-                transfers::bridged::run(directory, &only, from.last().map(PathBuf::as_path))
-            })
-        }
-        Command::Scenario { scenario: Scenario::TransferRing, dir, keep, .. } => {
-            in_directory(dir, "transfer-ring", keep, transfer_ring::run)
-        }
-        Command::Scenario { scenario: Scenario::Matching, dir, keep, .. } => {
-            in_directory(dir, "matching", keep, matching::run)
-        }
-        Command::Scenario { scenario: Scenario::Adoption, dir, keep, releases, .. } => {
-            in_directory(dir, "adoption", keep, |directory| ten_years::adoption::run(directory, releases.as_deref()))
-        }
-        Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, releases, .. } => {
-            in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
-        }
+
+        // Tests and benchmarks, which set up what they need themselves.
+        Command::Scenario(arguments) => run_scenario(arguments),
         Command::Model { options, dir } => {
             in_directory(dir, "model", false, |directory| model::run(directory, &options))
         }
@@ -369,6 +288,58 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
+/// Runs one scenario in a directory named after it, with the options that apply to it.
+fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
+    let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, only, from, releases } = arguments;
+
+    match scenario {
+        Scenario::FirstLight => in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed)),
+        Scenario::Fork => in_directory(dir, "fork", keep, |directory| fork::run(directory, hubs)),
+        Scenario::Policy => in_directory(dir, "policy", keep, policy::run),
+        Scenario::PolicyExamples => in_directory(dir, "policy-examples", keep, policy_examples::run),
+        Scenario::TenYears => in_directory(dir, "ten-years", keep, ten_years::run),
+        Scenario::Renewal => in_directory(dir, "renewal", keep, renewal::run),
+        Scenario::Restore => {
+            let only = parts(&only);
+            in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
+        }
+        Scenario::DiskLoss => in_directory(dir, "disk-loss", keep, disk_loss::run),
+        Scenario::TokenFaults => {
+            in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
+        }
+        Scenario::Withdrawal => in_directory(dir, "withdrawal", keep, withdrawal::run),
+        Scenario::Restrictions => in_directory(dir, "restrictions", keep, restrictions::run),
+        Scenario::Diagnosis => in_directory(dir, "diagnosis", keep, diagnosis::run),
+        Scenario::Firewalls => in_directory(dir, "firewalls", keep, firewalls::run),
+        Scenario::EarlyWarning => in_directory(dir, "early-warning", keep, early_warning::run),
+        Scenario::Desk => in_directory(dir, "desk", keep, desk::run),
+        Scenario::Files => in_directory(dir, "files", keep, files::run),
+        Scenario::Attachments => in_directory(dir, "attachments", keep, |directory| attachments::run(directory, mib)),
+        Scenario::Formats => in_directory(dir, "formats", keep, formats::run),
+        Scenario::Standing => in_directory(dir, "standing", keep, |directory| standing::run(directory, seed)),
+        Scenario::History => in_directory(dir, "history", keep, history::run),
+        Scenario::Members => in_directory(dir, "members", keep, members::run),
+        Scenario::National => in_directory(dir, "national", keep, national::run),
+        Scenario::Ring => in_directory(dir, "ring", keep, ring::run),
+        Scenario::Large => in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize)),
+        Scenario::Transfers => in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed)),
+        Scenario::Bridged => {
+            let only = parts(&only);
+            in_directory(dir, "bridged", keep, |directory| {
+                transfers::bridged::run(directory, &only, from.last().map(PathBuf::as_path))
+            })
+        }
+        Scenario::TransferRing => in_directory(dir, "transfer-ring", keep, transfer_ring::run),
+        Scenario::Matching => in_directory(dir, "matching", keep, matching::run),
+        Scenario::Adoption => {
+            in_directory(dir, "adoption", keep, |directory| ten_years::adoption::run(directory, releases.as_deref()))
+        }
+        Scenario::Upgrade => {
+            in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
+        }
+    }
+}
+
 fn print_ports(count: u16) -> Result<()> {
     let taken: Vec<String> = (0..count).map(|_| Ok(ports::take()?.to_string())).collect::<Result<_>>()?;
     println!("{}", taken.join(" "));
@@ -385,24 +356,27 @@ fn parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
     names.iter().map(|name| P::from_str(name, false).unwrap_or_else(|_| refuse(name))).collect()
 }
 
-/// Runs `story` in a directory, and removes the directory on success unless `keep` is set.
+/// Runs `work` in a directory, and removes the directory on success unless `keep` is set.
 fn in_directory(
     directory: Option<PathBuf>,
     name: &str,
     keep: bool,
-    story: impl FnOnce(&Path) -> Result<()>,
+    work: impl FnOnce(&Path) -> Result<()>,
 ) -> Result<()> {
     let directory = match directory {
         Some(directory) => absolute(&directory)?,
         None => std::env::temp_dir().join(format!("cresset-{name}-{}", std::process::id())),
     };
-    let fresh = !directory.exists();
-    match story(&directory) {
+
+    let is_new = !directory.exists();
+    match work(&directory) {
         Ok(()) if keep => println!("\nEverything is kept in {}.", directory.display()),
         Ok(()) => {
             std::fs::remove_dir_all(&directory).with_context(|| format!("cannot remove `{}`", directory.display()))?
         }
-        Err(error) if fresh && directory.exists() => {
+
+        // A failed run leaves its files behind for diagnosis.
+        Err(error) if is_new && directory.exists() => {
             bail!("{error:#}\nnote: logs and data are kept in {}", directory.display())
         }
         Err(error) => return Err(error),

@@ -60,7 +60,8 @@ pub(crate) fn write_events(directory: &Path, round: &str, count: usize) -> Resul
     (1..=count).map(write).collect()
 }
 
-/// Publishes the files at a hub from several clients and kills the hub at the moment.
+/// Publishes `files` at the hub `victim` from several clients, and kills it at `moment`. Returns what it had
+/// acknowledged, which must survive.
 pub(crate) fn kill_while_publishing(
     network: &mut Network<'_>,
     victim: usize,
@@ -71,33 +72,35 @@ pub(crate) fn kill_while_publishing(
     let next = AtomicUsize::new(0);
     let acknowledged = AtomicUsize::new(0);
     let promises = Mutex::new(AcknowledgedPublishes::default());
+
+    // Each client takes the next file until none is left.
+    let run_client = || {
+        while let Some(file) = files.get(next.fetch_add(1, Ordering::SeqCst)) {
+            let outcome = hub.try_publish(file, &["--lane", "urgent"]);
+            let mut promises = promises.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+            match outcome {
+                Ok(PublishOutcome::Acknowledged(published)) => {
+                    promises.objects.extend(published.objects);
+                    acknowledged.fetch_add(1, Ordering::SeqCst);
+                }
+                Ok(PublishOutcome::Refused) | Err(_) => promises.unanswered += 1,
+            }
+        }
+    };
+
     let killed = std::thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS)
-            .map(|_| {
-                scope.spawn(|| {
-                    while let Some(file) = files.get(next.fetch_add(1, Ordering::SeqCst)) {
-                        let outcome = hub.try_publish(file, &["--lane", "urgent"]);
-                        let mut promises = promises.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-                        match outcome {
-                            Ok(PublishOutcome::Acknowledged(published)) => {
-                                promises.objects.extend(published.objects);
-                                acknowledged.fetch_add(1, Ordering::SeqCst);
-                            }
-                            Ok(PublishOutcome::Refused) | Err(_) => promises.unanswered += 1,
-                        }
-                    }
-                })
-            })
-            .collect();
+        let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(run_client)).collect();
         let reached = eventually("the first acknowledgements", ACKNOWLEDGED_DEADLINE, || {
-            let over = clients.iter().all(|client| client.is_finished());
-            Ok((over || acknowledged.load(Ordering::SeqCst) >= moment.acknowledged).then_some(()))
+            let all_finished = clients.iter().all(|client| client.is_finished());
+            Ok((all_finished || acknowledged.load(Ordering::SeqCst) >= moment.acknowledged).then_some(()))
         });
+
         // This sleep varies where the kill lands: between appends or within one.
         std::thread::sleep(Duration::from_millis(moment.then_ms));
         reached.and(network.kill(victim))
     });
     killed?;
+
     let promises = promises.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
     if promises.objects.is_empty() {
         bail!("{} acknowledged nothing before it was killed (log file {})", hub.site.name, hub.site.log().display());
@@ -118,6 +121,7 @@ pub(crate) fn check_promises(
         if let Some(lost) = promises.leaf_hashes().into_iter().find(|hash| !leaves.contains(*hash)) {
             bail!("acknowledged leaf {lost} of {country} is not in the log that {} holds", hub.site.name);
         }
+
         for object in &promises.objects {
             let what = format!("acknowledged object {} of {country}", object.uuid);
             network.wait(n, &what, OPENED_DEADLINE, |hub| {

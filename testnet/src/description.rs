@@ -15,9 +15,11 @@ pub(crate) fn of_network(topology: &Topology, group: &str, group_uuid: &str) -> 
     })
 }
 
+/// Describes one hub for scripts: its files, process, addresses and accounts.
 pub(crate) fn of_hub(site: &HubSite) -> Value {
     let url = |scheme: &str, port: u16| format!("{scheme}://127.0.0.1:{port}");
     let environment = token::environment(&token::configuration_file(site.token_directory()));
+
     json!({
         "name": site.name,
         "country": site.country,

@@ -39,9 +39,10 @@ pub(crate) enum DetachedHubAction {
 /// Acts on the hub of a country, and prints its description.
 pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -> Result<()> {
     let mut topology = Topology::load(&absolute(directory)?)?;
-    let n = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
-    let n = n.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))?;
-    let mut site = topology.hubs[n].clone();
+    let index = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
+    let index = index.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))?;
+    let mut site = topology.hubs[index].clone();
+
     match action {
         DetachedHubAction::Stop => end(&mut site, Signal::TERM)?,
         DetachedHubAction::Kill => end(&mut site, Signal::KILL)?,
@@ -52,16 +53,21 @@ pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -
         }
         DetachedHubAction::Configure { toml } => {
             site.append_config(toml)?;
-            process_of(&site).map(|process| kill_process(process, Signal::HUP)).transpose()?;
+            // SIGHUP makes a running hub reload its configuration.
+            if let Some(process) = process_of(&site) {
+                kill_process(process, Signal::HUP)?;
+            }
         }
         DetachedHubAction::AddMachine { directory } => {
             println!("{:#}", description::of_hub(&site.add_machine(absolute(directory)?)?));
             return Ok(());
         }
     }
-    topology.hubs[n] = site;
+
+    // Later commands need the new process id.
+    topology.hubs[index] = site;
     topology.save()?;
-    println!("{:#}", description::of_hub(&topology.hubs[n]));
+    println!("{:#}", description::of_hub(&topology.hubs[index]));
     Ok(())
 }
 
@@ -155,7 +161,11 @@ fn desk_process(topology: &Topology) -> Option<Pid> {
 fn process_with(pid: u32, config: &Path) -> Option<Pid> {
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let is_ours = String::from_utf8_lossy(&line).split('\0').any(|argument| Path::new(argument) == config);
-    Pid::from_raw(i32::try_from(pid).ok()?).filter(|_| is_ours)
+    if !is_ours {
+        return None;
+    }
+
+    Pid::from_raw(i32::try_from(pid).ok()?)
 }
 
 /// Ports and file locks are free only when the last thread has ended. A zombie that nobody reaps holds none.

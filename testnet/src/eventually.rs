@@ -15,15 +15,17 @@ pub(crate) fn eventually<T>(
 ) -> Result<T> {
     let start = Instant::now();
     let end = start + deadline;
-    let mut last = None;
+    let mut last_error = None;
+
     loop {
         match condition() {
             Ok(Some(value)) => return Ok(value),
             Ok(None) => {}
-            Err(error) => last = Some(error),
+            Err(error) => last_error = Some(error),
         }
+
         if Instant::now() >= end {
-            match last {
+            match last_error {
                 Some(error) => {
                     return Err(error.context(format!("timed out after {} s waiting for {what}", deadline.as_secs())));
                 }

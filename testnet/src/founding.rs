@@ -204,6 +204,8 @@ impl TestPkiAdmin<'_> {
         self.topology.officers.len() / 2 + 1
     }
 
+    /// Creates the tokens of both certificate authorities and of the officers, and founds the consortium. Returns
+    /// its id.
     fn ceremony(&self, story: &StepReporter) -> Result<String> {
         let authorities = [&self.topology.root_authority, &self.topology.issuing_authority];
         let holders: Vec<&Path> =
@@ -213,8 +215,10 @@ impl TestPkiAdmin<'_> {
             token::create(self.programs, directory, &label)?;
             self.write_keyholder(directory, &label)?;
         }
-        let all = self.topology.root.join("ceremony-tokens.conf");
-        token::write_configuration(&all, &holders)?;
+
+        // The ceremony is one process that uses every token.
+        let all_tokens = self.topology.root.join("ceremony-tokens.conf");
+        token::write_configuration(&all_tokens, &holders)?;
 
         let mut command = self.programs.command("cresset-pki");
         command.args(["ceremony", "found", "--name", NAME, "--quorum", &self.quorum().to_string()]);
@@ -229,11 +233,12 @@ impl TestPkiAdmin<'_> {
             command.arg("--officer").arg(keyholder(officer));
         }
         command.arg("--out").arg(self.ceremony_directory());
-        run(token::with_token(&mut command, &all), &[0])?;
+        run(token::with_token(&mut command, &all_tokens), &[0])?;
 
-        let id = self.ceremony_directory().join("consortium.id");
-        let id = std::fs::read_to_string(&id).with_context(|| format!("`{}` is missing", id.display()))?;
-        let id = id.trim().to_owned();
+        let id_file = self.ceremony_directory().join("consortium.id");
+        let text = std::fs::read_to_string(&id_file).with_context(|| format!("`{}` is missing", id_file.display()))?;
+        let id = text.trim().to_owned();
+
         let place = if self.programs.softtoken.is_some() { "on its own PKCS#11 token" } else { "in files" };
         story.say(&format!(
             "The consortium has a root CA, an issuing CA and {} officers, {} of whom must sign each list of members (the \
@@ -245,6 +250,8 @@ impl TestPkiAdmin<'_> {
         Ok(id)
     }
 
+    /// Takes every hub through request, approval and admission. Returns the id of the sharing group, if there is
+    /// one.
     fn enrol_all(
         &self,
         story: &StepReporter,
@@ -256,8 +263,10 @@ impl TestPkiAdmin<'_> {
                 .with_context(|| format!("cannot create the enrolment request of {}", site.name))?;
         }
         story.say("Each hub generates its keys and signs an enrolment request with them.");
+
         let approvals = self.review_and_approve(&self.topology.hubs, consortium, 0)?;
         story.say(&format!("{} officers review and approve each request.", self.quorum()));
+
         let group_id = self.next_roster(consortium, &approvals, group)?;
         for site in &self.topology.hubs {
             self.admit(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
@@ -268,6 +277,7 @@ impl TestPkiAdmin<'_> {
             self.topology.hubs.len(),
             self.quorum()
         ));
+
         if let Some(group) = group {
             story.say(&format!(
                 "The roster also defines the sharing group `{}` ({}). The group is encrypted, so other hubs see neither its \
@@ -284,9 +294,11 @@ impl TestPkiAdmin<'_> {
         site.write_config(&self.programs.softtoken)?;
         let hub = Hub::new(self.programs, site);
         hub.run(&["init", "--consortium", consortium], &[0])?;
+
         let act = site.directory.join("designation-act.txt");
         std::fs::write(&act, format!("{} designates {} as its national hub.\n", site.name, site.domain))
             .context("cannot write the designation act")?;
+
         let mut command = hub.command(&["enrol", "request", "--country", &site.country, "--domain", &site.domain]);
         let own = (site.port, site.network.clone());
         for (port, network) in std::iter::once(&own).chain(&site.elsewhere) {
@@ -343,7 +355,10 @@ impl TestPkiAdmin<'_> {
         let written = run(self.with_chain(&mut next, 0, consortium), &[0])?;
 
         self.sign_and_assemble(&body, 1, consortium)?;
-        group.map(|_| group_id(&written)).transpose()
+        match group {
+            Some(_) => Ok(Some(group_id(&written)?)),
+            None => Ok(None),
+        }
     }
 
     /// Has a quorum of officers sign `body`, and appends it to the roster chain.

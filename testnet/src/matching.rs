@@ -45,14 +45,19 @@ pub(crate) struct Name {
 impl Query {
     /// Checks the verdict, and what each hub has said, as in `EE refused quota, LU no-match`.
     pub(crate) fn expect(self, verdict: &str, hubs: &str) -> Result<Self> {
-        let said = |holder: &QueriedHubOutput| {
-            let words = [&holder.hub.country, &holder.state].into_iter().chain(&holder.cause);
-            Vec::from_iter(words.map(String::as_str)).join(" ")
+        let describe = |holder: &QueriedHubOutput| {
+            let parts = [&holder.hub.country, &holder.state].into_iter().chain(&holder.cause);
+            Vec::from_iter(parts.map(String::as_str)).join(" ")
         };
-        let mut said = Vec::from_iter(self.hubs.iter().map(said));
-        said.sort();
-        let said = said.join(", ");
-        ensure!(self.verdict == verdict && said == hubs, "got {} ({said}), expected {verdict} ({hubs})", self.verdict);
+        let mut responses = Vec::from_iter(self.hubs.iter().map(describe));
+        responses.sort();
+
+        let actual = responses.join(", ");
+        ensure!(
+            self.verdict == verdict && actual == hubs,
+            "got {} ({actual}), expected {verdict} ({hubs})",
+            self.verdict
+        );
         Ok(self)
     }
 }
@@ -88,11 +93,11 @@ pub(crate) fn query(hub: Hub<'_>, arguments: &[&str]) -> Result<Query> {
     let query: Query = serde_json::from_slice(&output.stdout).with_context(|| {
         format!("no query: {}", String::from_utf8_lossy(&[output.stdout.clone(), output.stderr].concat()))
     })?;
-    let told = match output.status.code() {
+    let exit_verdict = match output.status.code() {
         Some(0) => "match",
         Some(NOT_FOUND) => "no-match",
         _ => "unknown",
     };
-    ensure!(query.verdict == told, "the verdict is {}, and the exit code says {told}", query.verdict);
+    ensure!(query.verdict == exit_verdict, "the verdict is {}, and the exit code says {exit_verdict}", query.verdict);
     Ok(query)
 }

@@ -99,11 +99,7 @@ impl<'a> Network<'a> {
     }
 
     pub(crate) fn stop_all(&mut self) -> Result<()> {
-        (0..self.daemons.len())
-            .filter(|n| self.daemons[*n].is_some())
-            .collect::<Vec<_>>()
-            .into_iter()
-            .try_for_each(|n| self.stop(n))
+        self.running().into_iter().try_for_each(|n| self.stop(n))
     }
 
     /// Waits until every running hub is connected to every other and may sign.
@@ -130,14 +126,16 @@ impl<'a> Network<'a> {
         for &owner in &running {
             for &n in &running {
                 let site = &self.topology.hubs[owner];
-                let truth = self.hub(owner);
+                let owner_hub = self.hub(owner);
                 let what = format!("{} to hold the log of {}", self.topology.hubs[n].name, site.name);
+
                 self.wait(n, &what, CATCH_UP_DEADLINE, |hub| {
-                    let held = hub.log_state(&site.country)?;
-                    let own = truth.log_state(&site.country)?;
-                    if held != own {
-                        bail!("it holds {} of {} leaves", held.0, own.0);
+                    let mirror = hub.log_state(&site.country)?;
+                    let original = owner_hub.log_state(&site.country)?;
+                    if mirror != original {
+                        bail!("it holds {} of {} leaves", mirror.0, original.0);
                     }
+
                     let status = hub.status()?;
                     if status.lag > 0 || status.envelopes_missing > 0 || status.signed_size < status.size {
                         bail!("{} leaves and {} envelopes are missing", status.lag, status.envelopes_missing);
@@ -155,18 +153,21 @@ impl<'a> Network<'a> {
         n: usize,
         what: &str,
         deadline: Duration,
-        mut look: impl FnMut(Hub<'a>) -> Result<Option<T>>,
+        mut condition: impl FnMut(Hub<'a>) -> Result<Option<T>>,
     ) -> Result<T> {
         let hub = self.hub(n);
         let daemon = &mut self.daemons[n];
-        let mut died = None;
-        let waited = eventually(what, deadline, || {
+
+        // Stop polling as soon as the daemon has ended, instead of waiting for the deadline.
+        let mut exit_status = None;
+        let outcome = eventually(what, deadline, || {
             if let Some(daemon) = daemon.as_mut() {
-                died = daemon.ended()?;
+                exit_status = daemon.ended()?;
             }
-            if died.is_some() { Ok(Some(None)) } else { Ok(look(hub)?.map(Some)) }
+            if exit_status.is_some() { Ok(Some(None)) } else { Ok(condition(hub)?.map(Some)) }
         });
-        match (waited, died) {
+
+        match (outcome, exit_status) {
             (Ok(Some(value)), _) => Ok(value),
             (_, Some(status)) => bail!("{}", explain(hub.site, &format!("ended with {status}"))),
             (Ok(None), None) => bail!("{}", explain(hub.site, "is not running")),

@@ -34,9 +34,11 @@ impl Server {
         if rustix::process::geteuid().is_root() {
             std::os::unix::fs::chown(directory, Some(NOBODY), Some(NOBODY))?;
         }
+
         let mut server = Self { programs, directory: directory.to_owned(), daemon: None };
         let options = ["--no-sync", "--no-locale", "--auth=trust", "--username=cresset", "--wal-segsize=1", "data"];
         run(server.unprivileged("initdb").args(options), &[0])?;
+
         let mut command = server.unprivileged("postgres");
         command.args(["-D", "data", "-h", "", "-B", "16MB", "-N", "200", "-k"]).arg(directory);
         server.daemon = Some(Daemon::start(&mut command, &directory.join("log"))?);

@@ -67,12 +67,14 @@ fn render(rows: &[Vec<String>], width: usize) -> Vec<String> {
     let widest = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
     let widths: Vec<usize> = (0..columns.saturating_sub(1)).map(|column| widest(column).unwrap_or(0)).collect();
     let before = 2 + widths.iter().map(|width| width + 2).sum::<usize>();
+
     let mut lines = Vec::new();
     for row in rows {
         let mut line = "  ".to_owned();
         for (cell, width) in row.iter().zip(&widths) {
             line.push_str(&format!("{cell:<width$}  "));
         }
+
         let last = row.get(columns.saturating_sub(1)).map(String::as_str).unwrap_or_default();
         let mut wrapped = wrap(last, width.saturating_sub(before).max(20)).into_iter();
         line.push_str(&wrapped.next().unwrap_or_default());

@@ -138,10 +138,12 @@ impl Topology {
                 None => bail!("`{wanted}` is not the code of a Member State"),
             }
         }
+
         if root.exists() {
             bail!("`{}` exists already\nhint: cresset-testnet down --dir {0}, or another --dir", root.display());
         }
         create_directory(root)?;
+
         let sites = hubs.iter().map(|(country, name)| HubSite::create(root, country, name));
         let topology = Self {
             root: root.to_owned(),
@@ -153,6 +155,7 @@ impl Topology {
             desk_port: None,
             desk_pid: None,
         };
+
         for directory in topology.officers.iter().chain([&topology.root_authority, &topology.issuing_authority]) {
             make_token_folder(directory)?;
         }
@@ -181,6 +184,11 @@ impl HubSite {
         let directory = root.join(country.to_lowercase());
         make_token_folder(&directory)?;
         let [port, metrics_port, national_port] = ports::take_many()?;
+        let postgres = match std::env::var(POSTGRES_VARIABLE) {
+            Ok(hosts) => hosts.split_terminator(',').map(str::to_owned).collect(),
+            Err(_) => Vec::new(),
+        };
+
         Ok(Self {
             country: country.to_owned(),
             name: name.to_owned(),
@@ -194,11 +202,7 @@ impl HubSite {
             console_port: None,
             accounts: BTreeMap::new(),
             first_machine: None,
-            postgres: std::env::var(POSTGRES_VARIABLE)
-                .iter()
-                .flat_map(|hosts| hosts.split_terminator(','))
-                .map(str::to_owned)
-                .collect(),
+            postgres,
             pid: None,
             namespace: None,
         })
@@ -234,6 +238,7 @@ impl HubSite {
         created.with_context(|| format!("cannot create `{}`", directory.display()))?;
         let console_port = self.console_port.map(|_| ports::take()).transpose()?;
         let machine = Self { console_port, first_machine: Some(self.directory.clone()), ..self.twin(directory)? };
+
         let mut text = std::fs::read_to_string(self.config())?;
         for (old, new) in self.ports().zip(machine.ports()) {
             text = text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}"));

@@ -53,16 +53,11 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut programs =
         if options.keys_in_files { Programs::with_keys_in_files()? } else { Programs::with_any_token()? };
-    let root = absolute(&options.dir)?;
-    let countries = Vec::from_iter(options.countries.iter().map(String::as_str));
-    let mut topology = if countries.is_empty() {
-        Topology::create(&root, options.hubs, OFFICERS)?
-    } else {
-        Topology::of_countries(&root, &countries, OFFICERS)?
-    };
+    let mut topology = create_topology(options)?;
     let desk_port = ports::take()?;
     topology.desk_port = Some(desk_port);
-    programs.clock = options.month.then(|| month::clock(&topology.root)).transpose()?;
+    programs.clock = if options.month { Some(month::clock(&topology.root)?) } else { None };
+
     let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
     let founded =
@@ -77,19 +72,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
     let desk = founding::open_desk(&programs, &topology, &founded.consortium, desk_port, DaemonLifetime::Detached)?;
     topology.desk_pid = Some(desk.pid());
+
+    // The network borrows `topology`, so process ids and API keys go into a copy.
     let mut running = topology.clone();
-    let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Detached)?;
-        // Saved now, so that `down` finds the hubs if the rest is interrupted.
-        running.hubs.iter_mut().enumerate().for_each(|(n, site)| site.pid = network.pid(n));
-        running.save()?;
-        network.wait_until_connected()?;
-        add_accounts(&network, &mut running, &[&Account::staff()[..], &options.accounts].concat())?;
-        for site in &topology.hubs {
-            story.say(&format!("{}: cresset --config {}", site.name, site.config().display()));
-        }
-        Ok(network)
-    })?;
+    let mut network =
+        story.step("Start the hubs", || start_hubs(&story, &programs, &topology, &mut running, options))?;
+
     if let Some(clock) = &programs.clock {
         // Early warnings go to members with this role.
         if let Some(site) = topology.hubs.get(1) {
@@ -98,6 +86,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
     }
+
     if options.samples {
         story.step("Add accounts and an event", || {
             add_accounts(&network, &mut running, &Account::samples())?;
@@ -107,19 +96,61 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             samples::publish(&story, &mut network, &topology, &group)
         })?;
     }
+
+    // From here on, the daemons outlive this process.
     running.save()?;
     network.detach();
     desk.detach();
 
     if options.json {
         println!("{:#}", description::of_network(&running, &options.group, &group_uuid));
-        return Ok(());
+    } else {
+        print_next_steps(&programs, &running, options);
     }
-    println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
-    samples::suggestions(&running, options.samples).iter().for_each(|line| println!("    {line}"));
-    println!("`doctor` opens the token, so prefix that command with {}.", token::environment_hint());
-    println!("Stop and remove everything: cresset-testnet down --dir {}", running.root.display());
     Ok(())
+}
+
+/// Starts the hubs and adds their accounts. Records process ids and API keys in `running`.
+fn start_hubs<'a>(
+    story: &StepReporter,
+    programs: &'a Programs,
+    topology: &'a Topology,
+    running: &mut Topology,
+    options: &Options,
+) -> Result<Network<'a>> {
+    let mut network = Network::start(programs, topology, DaemonLifetime::Detached)?;
+
+    // Saved now, so that `down` finds the hubs if the rest is interrupted.
+    for (n, site) in running.hubs.iter_mut().enumerate() {
+        site.pid = network.pid(n);
+    }
+    running.save()?;
+
+    network.wait_until_connected()?;
+    add_accounts(&network, running, &[&Account::staff()[..], &options.accounts].concat())?;
+    for site in &topology.hubs {
+        story.say(&format!("{}: cresset --config {}", site.name, site.config().display()));
+    }
+    Ok(network)
+}
+
+fn create_topology(options: &Options) -> Result<Topology> {
+    let root = absolute(&options.dir)?;
+    if options.countries.is_empty() {
+        return Topology::create(&root, options.hubs, OFFICERS);
+    }
+
+    let countries = Vec::from_iter(options.countries.iter().map(String::as_str));
+    Topology::of_countries(&root, &countries, OFFICERS)
+}
+
+fn print_next_steps(programs: &Programs, topology: &Topology, options: &Options) {
+    println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
+    for line in samples::suggestions(topology, options.samples) {
+        println!("    {line}");
+    }
+    println!("`doctor` opens the token, so prefix that command with {}.", token::environment_hint());
+    println!("Stop and remove everything: cresset-testnet down --dir {}", topology.root.display());
 }
 
 fn add_accounts(network: &Network<'_>, running: &mut Topology, accounts: &[Account]) -> Result<()> {

@@ -60,15 +60,20 @@ pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
     let story = StepReporter::new();
     let programs = Programs::with_keys_in_files()?;
     let hubs = usize::from(options.hubs);
+
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
     let wan = story
         .step("Make a network namespace for each hub", || Wan::create(directory, hubs, options.delay, options.loss))?;
-    topology.hubs.iter_mut().enumerate().for_each(|(n, site)| site.namespace = Some(wan.host(n)));
+    for (n, site) in topology.hubs.iter_mut().enumerate() {
+        site.namespace = Some(wan.host(n));
+    }
+
     founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected().map(|()| network)
     })?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let run = FullSizeRun {
         options,
@@ -83,17 +88,19 @@ pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
     let samples = story.step(&title, || run.load(&story))?;
     let converged =
         story.step("Wait until every hub has every object, and every log with the same root", || run.converge());
-    let capacity = converged
-        .as_ref()
-        .ok()
-        .map(|_| story.step(&format!("Send {} events to all hubs", options.burst), || run.burst()));
+    let capacity = match &converged {
+        Ok(_) => Some(story.step(&format!("Send {} events to all hubs", options.burst), || run.burst())),
+        Err(_) => None,
+    };
+
     // Print the results even if the run failed.
     let capacity_per_s = capacity.as_ref().and_then(|measured| measured.as_ref().ok().copied());
-    let judged = run.report(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
+    let verdict = run.report(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
+
     converged?;
     capacity.transpose()?;
     drop(run);
-    judged.and(network.stop_all())
+    verdict.and(network.stop_all())
 }
 
 struct FullSizeRun<'a> {
@@ -106,7 +113,8 @@ struct FullSizeRun<'a> {
 }
 
 impl FullSizeRun<'_> {
-    /// Publishes and partitions; returns the samples of memory.
+    /// Has all hubs publish for the configured time, while the network is partitioned and healed in cycles. Returns
+    /// the hubs' resident memory at the end of each quarter of a cycle.
     fn load(&self, story: &StepReporter) -> Result<Vec<Vec<u64>>> {
         let FullSizeOptions { minutes, every, flood, delay, loss, .. } = *self.options;
         let began = Instant::now();
@@ -121,10 +129,12 @@ impl FullSizeRun<'_> {
             quarter.as_secs(),
             quarter.as_secs() * 4
         ));
+
         let (flooder, honest) = self.sites.split_last().context("there are no hubs")?;
         let mut publishers = vec![self.runtime.spawn(self.traffic.clone().flood(flooder.clone(), flood.into(), end))];
         self.runtime.spawn(self.traffic.clone().observe(flooder.clone(), Role::Flooder));
         for (site, n) in honest.iter().zip(0..) {
+            // Spread the hubs' publishes evenly over the period.
             let first = began + period * n / honest.len() as u32;
             self.runtime.spawn(self.traffic.clone().observe(site.clone(), Role::Honest));
             publishers.push(self.runtime.spawn(self.traffic.clone().publish_honestly(
@@ -134,21 +144,22 @@ impl FullSizeRun<'_> {
                 end,
             )));
         }
+
         println!("    minute  network  honest  flood  arrived/owed    ping ms  MiB median/max  cores");
         let mut samples = Vec::new();
         let mut cpu_before = self.cpu_seconds();
         for step in 0..(length.as_secs() / quarter.as_secs()) as usize {
-            let third = self.sites.len().div_ceil(3);
-            let apart = (0..third).map(|n| (step / 4 * (third + 1) + n) % self.sites.len());
-            let apart: Vec<usize> = apart.filter(|_| step % 4 == 1).collect();
+            let apart = self.hubs_to_cut_off(step);
             self.wan.partition(&apart)?;
             std::thread::sleep((began + quarter * (step as u32 + 1)).saturating_duration_since(Instant::now()));
+
             let sample = self.resident_mib()?;
             let cpu = self.cpu_seconds();
             self.print_progress(began, &apart, &sample, (cpu - cpu_before) / quarter.as_secs_f64());
             samples.push(sample);
             cpu_before = cpu;
         }
+
         self.wan.partition(&[])?;
         let finished =
             async { tokio::time::timeout(CONVERGENCE_DEADLINE, futures::future::try_join_all(publishers)).await };
@@ -156,14 +167,21 @@ impl FullSizeRun<'_> {
         Ok(samples)
     }
 
+    /// In the second quarter of each cycle, a third of the hubs that changes from cycle to cycle. Otherwise none.
+    fn hubs_to_cut_off(&self, step: usize) -> Vec<usize> {
+        if step % 4 != 1 {
+            return Vec::new();
+        }
+
+        let third = self.sites.len().div_ceil(3);
+        (0..third).map(|n| (step / 4 * (third + 1) + n) % self.sites.len()).collect()
+    }
+
     fn print_progress(&self, began: Instant, apart: &[usize], sample: &[u64], cores: f64) {
         let minute = began.elapsed().as_secs_f64() / 60.0;
         let state = if apart.is_empty() { "whole" } else { "split" };
-        let ping = apart
-            .is_empty()
-            .then(|| self.wan.round_trip_ms())
-            .flatten()
-            .map_or("-".to_owned(), |ms| format!("{ms:.0}"));
+        let round_trip_ms = if apart.is_empty() { self.wan.round_trip_ms() } else { None };
+        let ping = round_trip_ms.map_or("-".to_owned(), |ms| format!("{ms:.0}"));
         let tally = self.traffic.tally();
         let honest = tally.honest;
         let flooded = tally.flooded;
@@ -181,17 +199,19 @@ impl FullSizeRun<'_> {
         let objects = tally.honest + tally.flooded;
         drop(tally);
         self.wait_for_objects(objects)?;
+
+        // Every hub's mirror of every log must equal the owner's.
         for owner in self.sites {
             let target = format!("/v1/log?origin={}&limit=1", owner.country);
             for site in self.sites {
                 eventually(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
-                    let own: Log = self.get(owner, &target)?;
-                    let held: Log = self.get(site, &target)?;
+                    let original: Log = self.get(owner, &target)?;
+                    let mirror: Log = self.get(site, &target)?;
                     ensure!(
-                        (held.size, &held.root) == (own.size, &own.root),
+                        (mirror.size, &mirror.root) == (original.size, &original.root),
                         "it holds {} of {} leaves",
-                        held.size,
-                        own.size
+                        mirror.size,
+                        original.size
                     );
                     Ok(Some(()))
                 })?;
@@ -221,6 +241,8 @@ impl FullSizeRun<'_> {
         })
     }
 
+    /// Prints the table of results, then checks that the faults had an effect and that delivery and memory are
+    /// within their bounds.
     fn report(
         &self,
         story: &StepReporter,
@@ -231,6 +253,7 @@ impl FullSizeRun<'_> {
         let [stopped, lost, passed] = self.wan.packets()?;
         let growth = memory::growth(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
+
         let mut tally = self.traffic.tally();
         let others = self.sites.len() - 1;
         let in_time = tally.in_time();
@@ -238,39 +261,41 @@ impl FullSizeRun<'_> {
         let percent = 100.0 * in_time as f64 / owed as f64;
         let [median, p99] = [50, 99].map(|rank| percentile(&mut tally.arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
         let [first, middle, last] = [0, samples.len() / 2, samples.len() - 1].map(|at| spread(&samples[at]));
+
+        let published = format!(
+            "{} honest events, {} of the flooder; {} publishes failed",
+            tally.honest, tally.flooded, tally.failures
+        );
+        let delivery = format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs());
+        let convergence = match converged {
+            Some(took) => format!("{:.1} s after the last publish", took.as_secs_f64()),
+            None => "no".to_owned(),
+        };
+        let growth_caveat = if is_memory_judged { "" } else { "; the run is too short to judge" };
+        let capacity = match capacity_per_s {
+            Some(rate) => {
+                format!("{rate:.0} events/s to all hubs, {:.0} deliveries/s on this machine", rate * others as f64)
+            }
+            None => "-".to_owned(),
+        };
+
         let rows = [
-            (
-                "published",
-                format!(
-                    "{} honest events, {} of the flooder; {} publishes failed",
-                    tally.honest, tally.flooded, tally.failures
-                ),
-            ),
+            ("published", published),
             ("packets", format!("{passed} passed, {lost} lost, {stopped} stopped by partitions")),
-            (
-                "honest delivery",
-                format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs()),
-            ),
+            ("honest delivery", delivery),
             ("latency", format!("median {median:.2} s, p99 {p99:.1} s, partitions included")),
-            (
-                "converged",
-                converged.map_or("no".to_owned(), |took| format!("{:.1} s after the last publish", took.as_secs_f64())),
-            ),
+            ("converged", convergence),
             ("MiB, median/max", format!("{first} at first, {middle} halfway, {last} at the end")),
-            (
-                "memory growth",
-                format!("{growth:.2} at most{}", if is_memory_judged { "" } else { "; the run is too short to judge" }),
-            ),
-            (
-                "capacity",
-                capacity_per_s.map_or("-".to_owned(), |rate| {
-                    format!("{rate:.0} events/s to all hubs, {:.0} deliveries/s on this machine", rate * others as f64)
-                }),
-            ),
+            ("memory growth", format!("{growth:.2} at most{growth_caveat}")),
+            ("capacity", capacity),
         ];
+
         println!("\nResults for {} hubs in {} min", self.sites.len(), self.options.minutes);
         story.table(&rows.map(|(what, figure)| vec![what.to_owned(), figure]));
-        tally.last_failure.iter().for_each(|failure| story.say(&format!("The last failed publish: {failure}")));
+        if let Some(failure) = &tally.last_failure {
+            story.say(&format!("The last failed publish: {failure}"));
+        }
+
         ensure!(stopped > 0 && (lost > 0 || self.options.loss == 0), "the faults did not reach the hubs' traffic");
         ensure!(percent >= DELIVERED_PERCENT_MIN, "honest delivery is below {DELIVERED_PERCENT_MIN} %");
         ensure!(

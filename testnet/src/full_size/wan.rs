@@ -28,13 +28,17 @@ impl Wan {
     /// Creates the network. Each host gets a delay between 0.5 and 1.5 times `delay_ms`.
     pub(super) fn create(directory: &Path, hosts: usize, delay_ms: u16, loss_percent: u8) -> Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
+
         let log = directory.join("network.log");
         let hosts = (0..hosts).map(|_| namespace(&log)).collect::<Result<_>>()?;
         let mut wan = Self { router: namespace(&log)?, hosts, delay_line: None, directory: directory.to_owned() };
+
         // Delayed packets come back through another device than the one that leads to their sender.
         let settings = "cd /proc/sys/net/ipv4 && echo 1 >ip_forward && echo 0 >conf/all/rp_filter && echo 0 >conf/default/rp_filter";
         wan.at_router("sh", &["-c", settings])?;
         wan.link()?;
+
+        // Delay packets with netem, or in user space if the kernel lacks it.
         let delay = |n: usize| f64::from(delay_ms) * (0.5 + (n as f64 + 0.5) / wan.hosts.len() as f64);
         let delays: Vec<String> = (0..wan.hosts.len()).map(|n| format!("{:.1}", delay(n))).collect();
         let netem = delays
@@ -44,6 +48,8 @@ impl Wan {
         if wan.batch(&wan.router, "tc", &netem.collect::<String>()).is_err() {
             wan.delay_line = Some(wan.start_delay_line(&delays, &log)?);
         }
+
+        // Drop packets between the set `apart` and the other hosts, and a random share of the rest.
         let rules = format!(
             "table ip faults {{\nset apart {{ type ipv4_addr; }}\nchain forward {{\ntype filter hook forward priority 0;\n\
              iifname \"delay\" accept\n\

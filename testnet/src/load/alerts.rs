@@ -72,26 +72,34 @@ pub(super) fn measure(
     let others: Vec<_> = network.hubs().skip(1).collect();
     let consoles = others.iter().map(|hub| Console::sign_in(runtime, *hub)).collect::<Result<_>>()?;
     let mut bench = AlertBench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
+
     bench.phase(|n| n < WARM_UP)?;
     let idle = bench.phase(|n| n < count)?;
-    let import = || {
-        let received = |hub: &Hub<'_>| Ok(figures::objects_received(hub.site)?.unwrap_or(0));
-        let before = others.iter().map(received).collect::<Result<Vec<u64>>>()?;
-        runtime.block_on(events::publish(sender.site, 0..imported, |n| {
-            events::event(n, events::KILOBYTE_ATTRIBUTES, None)
-        }))?;
-        others.iter().zip(before).try_for_each(|(hub, before)| {
-            eventually("the import to arrive", IMPORT_DEADLINE, || {
-                Ok((received(hub)? >= before + imported as u64).then_some(()))
-            })
-        })
-    };
+
     let bulk = std::thread::scope(|scope| {
-        let import = scope.spawn(import);
+        let import = scope.spawn(|| import_events(runtime, sender, &others, imported));
+
+        // Take at least one sample, even if the import is over at once.
         let bulk = bench.phase(|n| n == 0 || (n < count && !import.is_finished()));
         import.join().ok().context("the import panicked")?.and(bulk)
     })?;
     Ok(AlertBenchResults { idle, bulk, imported })
+}
+
+/// Publishes `count` events at `sender`, and waits until all `receivers` have them.
+fn import_events(runtime: &Runtime, sender: Hub<'_>, receivers: &[Hub<'_>], count: usize) -> Result<()> {
+    let received = |hub: &Hub<'_>| Ok(figures::objects_received(hub.site)?.unwrap_or(0));
+    let counts_before = receivers.iter().map(received).collect::<Result<Vec<u64>>>()?;
+
+    runtime
+        .block_on(events::publish(sender.site, 0..count, |n| events::event(n, events::KILOBYTE_ATTRIBUTES, None)))?;
+
+    for (hub, before) in receivers.iter().zip(counts_before) {
+        eventually("the import to arrive", IMPORT_DEADLINE, || {
+            Ok((received(hub)? >= before + count as u64).then_some(()))
+        })?;
+    }
+    Ok(())
 }
 
 struct AlertBench<'a> {
@@ -116,6 +124,7 @@ impl AlertBench<'_> {
             console.push(shown);
             std::thread::sleep(PAUSE);
         }
+
         let summary = |samples: &mut [Duration]| anyhow::Ok([percentile(samples, 50)?, percentile(samples, 99)?]);
         Ok(AlertLatencies {
             samples: stored.len(),
@@ -129,11 +138,13 @@ impl AlertBench<'_> {
     fn alert(&mut self) -> Result<(Duration, Duration)> {
         let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open)))?;
         let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.until_news())).collect();
+
         let title = format!("Benchmark {}", self.sent);
         let began = Instant::now();
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
         let sent: Value = serde_json::from_slice(&self.sender.run(&send, &[0])?.stdout)?;
         let id = sent["id"].as_str().context("the alert has no id")?;
+
         let mut called = began;
         let mut shown = began;
         for (webhook, page) in self.webhooks.iter_mut().zip(pages) {
@@ -171,12 +182,14 @@ struct ConsoleEventStream {
 }
 
 impl Console {
+    /// Adds the staff accounts, and exchanges a sign-in link of the duty officer for a session cookie.
     fn sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
         accounts::add_staff(hub)?;
         let link: Value =
             serde_json::from_slice(&hub.run(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
         let (url, code) =
             link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
+
         // The console is plain HTTP on loopback, but the client cannot be built without TLS settings.
         let tls =
             ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
@@ -187,6 +200,7 @@ impl Console {
             .redirect(Policy::none())
             .timeout(DEADLINE)
             .build()?;
+
         let request = http.post(format!("{url}/signin/link")).header(ORIGIN, url).form(&[("code", code)]);
         let response = runtime.block_on(async { request.send().await })?.error_for_status()?;
         let cookies =

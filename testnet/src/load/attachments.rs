@@ -41,6 +41,7 @@ pub(crate) struct AttachmentBenchResults {
     pub(super) fetching_ms: [f64; 2],
 }
 
+/// Times adding, fetching and saving an attachment of `mib` MiB, and alerts with and without a fetch under way.
 /// `webhook` is the receiver's.
 pub(super) fn measure(
     runtime: &Runtime,
@@ -55,11 +56,13 @@ pub(super) fn measure(
     send(WARM_UP)?;
     let idle_ms = send(alerts)?;
 
+    // The baseline is the rate at which this machine can hash the file.
     let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
     let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
     // Warm the page cache.
     digest()?;
     let (openssl_per_s, _) = rate(&recording, digest)?;
+
     let pids = [
         network.pid(ORIGIN).context("the origin has ended")?,
         network.pid(RECEIVER).context("the receiver has ended")?,
@@ -68,33 +71,25 @@ pub(super) fn measure(
     let (add_per_s, id) = rate(&recording, || recording.add(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
     let (fetch_per_s, _) = rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
-    let is_done = AtomicBool::new(false);
-    let fetching_ms = std::thread::scope(|scope| {
-        let fetches = scope.spawn(|| {
-            while !is_done.load(Ordering::SeqCst) {
-                receiver.run(&["attachment", "drop", &id], &[0])?;
-                receiver.run(&["attachment", "get", &id], &[0])?;
-            }
-            anyhow::Ok(())
-        });
-        let measured = send(alerts);
-        is_done.store(true, Ordering::SeqCst);
-        fetches.join().ok().context("the fetches panicked")?.and(measured)
-    })?;
+    let fetching_ms = measure_during_fetches(receiver, &id, || send(alerts))?;
+
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
     let out = directory.join("saved.h5");
     let (save_per_s, _) =
         rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
     recording.check_copy(&out)?;
+
     let extra = |n: usize| {
         let (peak, before) = figures::peak_mib(pids[n]).zip(before[n]).context("cannot read the hub's memory usage")?;
         anyhow::Ok(peak.saturating_sub(before))
     };
     let extra_mib = [extra(ORIGIN)?, extra(RECEIVER)?];
+
     // Free the disk space for later benchmarks.
     for hub in [origin, receiver] {
         crate::disk::remove(&hub.site.data().join("attachments"))?;
     }
+
     Ok(AttachmentBenchResults {
         mib,
         openssl_per_s,
@@ -104,6 +99,24 @@ pub(super) fn measure(
         extra_mib,
         idle_ms,
         fetching_ms,
+    })
+}
+
+/// Runs `measure` while `receiver` fetches the attachment over and over.
+fn measure_during_fetches(receiver: Hub<'_>, id: &str, measure: impl FnOnce() -> Result<[f64; 2]>) -> Result<[f64; 2]> {
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let fetches = scope.spawn(|| {
+            while !is_done.load(Ordering::SeqCst) {
+                receiver.run(&["attachment", "drop", id], &[0])?;
+                receiver.run(&["attachment", "get", id], &[0])?;
+            }
+            anyhow::Ok(())
+        });
+
+        let measured = measure();
+        is_done.store(true, Ordering::SeqCst);
+        fetches.join().ok().context("the fetches panicked")?.and(measured)
     })
 }
 

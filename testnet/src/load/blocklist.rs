@@ -69,7 +69,8 @@ struct Download {
     ms: f64,
 }
 
-/// `values` is rounded up to whole events.
+/// Publishes `values` values, rounded up to whole events, and times block lists at the hub after a restart has
+/// emptied its caches.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -78,57 +79,67 @@ pub(super) fn measure(
     values: usize,
 ) -> Result<BlockListBenchResults> {
     let client = Client::with(&network.hub(hub), "resolver.example", "--kind organisation --publishes")?;
-    let large = values.div_ceil(ATTRIBUTES).max(1);
+    let event_count = values.div_ceil(ATTRIBUTES).max(1);
+
     network.stop(peer)?;
-    story.step(&format!("Publish {} values to block", large * ATTRIBUTES), || {
-        let some =
-            |first: usize| publish(runtime, &network.hub(hub), first..large.min(first + EVENTS_AT_A_TIME), ATTRIBUTES);
-        (0..large).step_by(EVENTS_AT_A_TIME).try_for_each(some)
+    story.step(&format!("Publish {} values to block", event_count * ATTRIBUTES), || {
+        for first in (0..event_count).step_by(EVENTS_AT_A_TIME) {
+            let end = event_count.min(first + EVENTS_AT_A_TIME);
+            publish(runtime, &network.hub(hub), first..end, ATTRIBUTES)?;
+        }
+        Ok(())
     })?;
+
     story.step("Restart the hub and download its lists", || {
         network.stop(hub)?;
         network.restart(hub)?;
+
         // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(peer)?;
         network.wait_until_connected()?;
-        publish(runtime, &network.hub(hub), large..large + 1, 1)?;
+        publish(runtime, &network.hub(hub), event_count..event_count + 1, 1)?;
         network.stop(peer)?;
+
         let pid = network.pid(hub).context("the hub is not running")?;
         let before = resident_mib(pid).context("the hub's memory is unknown")?;
-        let mut figures = downloads(runtime, &network.hub(hub), &client, large)?;
+        let mut figures = downloads(runtime, &network.hub(hub), &client, event_count)?;
         figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
         (figures.sort_ms, figures.guard_ms) = limits(&String::from_utf8(runtime.block_on(client.get(TEXT))?)?);
         Ok(figures)
     })
 }
 
-/// The hub has `large` large events, and one with a single value after them.
+/// Times downloads of the block list: the first, after additions, unchanged, and after removals. The hub must hold
+/// `large` large events, followed by one with a single value.
 fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockListBenchResults> {
     let get = |target: &str, etag: Option<&str>| runtime.block_on(download(client, target, etag));
-    let expect = |target: &str, entries: usize| -> Result<Download> {
+    let get_checked = |target: &str, entries: usize| -> Result<Download> {
         let list = get(target, None)?;
         ensure!(list.entries == Some(entries), "{target} has {:?} entries instead of {entries}", list.entries);
         Ok(list)
     };
+
     let values = large * ATTRIBUTES;
-    let first = expect(TEXT, values + 1)?;
+    let first = get_checked(TEXT, values + 1)?;
     let text_mib = first.bytes as f64 / f64::from(1 << 20);
     let mut figures =
         BlockListBenchResults { values, first_ms: first.ms, text_mib, ..BlockListBenchResults::default() };
 
+    // Each sample first publishes one more value, so that the hub must update its list.
     let mut small = 1;
-    let mut changed = |target: &str| -> Result<Download> {
+    let mut get_after_change = |target: &str| -> Result<Download> {
         publish(runtime, hub, large + small..large + small + 1, 1)?;
         small += 1;
-        expect(target, values + small)
+        get_checked(target, values + small)
     };
-    figures.changed_ms = median(|| Ok(changed(TEXT)?.ms))?;
-    figures.scored_ms = median(|| Ok(changed(SCORED)?.ms))?;
-    figures.zone_ms = changed(ZONE)?.ms;
-    let rules = changed(RULES)?;
-    (figures.rules_ms, figures.rules_mib) = (rules.ms, rules.bytes >> 20);
+    figures.changed_ms = median(|| Ok(get_after_change(TEXT)?.ms))?;
+    figures.scored_ms = median(|| Ok(get_after_change(SCORED)?.ms))?;
+    figures.zone_ms = get_after_change(ZONE)?.ms;
+    let rules = get_after_change(RULES)?;
+    figures.rules_ms = rules.ms;
+    figures.rules_mib = rules.bytes >> 20;
 
-    let etag = expect(TEXT, values + small)?.etag;
+    let etag = get_checked(TEXT, values + small)?.etag;
     figures.not_modified_ms = median(|| {
         let answer = get(TEXT, Some(&etag))?;
         ensure!(answer.status == StatusCode::NOT_MODIFIED, "an unchanged list got status {}", answer.status);
@@ -138,13 +149,15 @@ fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) ->
     figures.unchanged_ms = median(|| Ok(get(TEXT, None)?.ms))?;
     figures.round_trip_ms = median(|| Ok(get("servers/getVersion", None)?.ms))?;
 
+    // A withdrawal and a false-positive sighting each remove one value.
     let began = Instant::now();
     hub.run(&["withdraw", &events::uuid(large), "--class", "error", "--reason", "benchmark"], &[0])?;
-    expect(TEXT, values + small - 1)?;
+    get_checked(TEXT, values + small - 1)?;
     figures.withdrawal_ms = ms_since(began);
+
     let began = Instant::now();
     runtime.block_on(client.post("sightings/add", json!({ "value": events::value(0), "type": "1" }).to_string()))?;
-    expect(TEXT, values + small - 2)?;
+    get_checked(TEXT, values + small - 2)?;
     figures.false_positive_ms = ms_since(began);
     Ok(figures)
 }
@@ -164,11 +177,13 @@ async fn download(client: &Client, target: &str, etag: Option<&str>) -> Result<D
     if let Some(etag) = etag {
         request = request.header("if-none-match", etag);
     }
+
     let began = Instant::now();
     let mut response = request.send().await?.error_for_status()?;
     let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
     let etag = header("etag").unwrap_or_default();
     let entries = header("x-result-count").and_then(|n| n.parse().ok());
+
     let mut bytes = 0;
     let mut first_byte_ms = 0.0;
     while let Some(chunk) = response.chunk().await? {
@@ -189,6 +204,7 @@ fn limits(list: &str) -> (f64, f64) {
     lines.sort_unstable();
     black_box(lines.join("\n"));
     let sort_ms = ms_since(began);
+
     let guard = Guard::default();
     let values = Vec::from_iter(lines.into_iter().map(Observable::read));
     let began = Instant::now();

@@ -37,6 +37,8 @@ pub(crate) struct BridgeBenchResults {
     pub(super) withdrawal_ms: [f64; 2],
 }
 
+/// Times the transfer of `objects` objects in bulk from one consortium to another, then single publishes and
+/// withdrawals.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -53,15 +55,18 @@ pub(super) fn measure(
         north.appoint_bridge(&[(west.name, &west.id)])?;
         Ok((west, north))
     })?;
-    let has = |count: usize| {
+
+    let has_received = |count: usize| {
         move |hub: Hub<'_>| Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
     };
+
     // Publish first and transfer afterwards, because all hubs share the CPUs.
     let published = story.step(&format!("Publish {objects} objects in bulk"), || {
         let published = throughput::publish(runtime, &west.network, MEMBER, objects)?;
-        west.network.wait(BRIDGE, "every object", DEADLINE, has(objects))?;
+        west.network.wait(BRIDGE, "every object", DEADLINE, has_received(objects))?;
         Ok(published)
     })?;
+
     let crossed = story.step("Send them over the bridge", || {
         consortium::link(&west, &north)?;
         north.reconfigure(BRIDGE)?;
@@ -69,17 +74,20 @@ pub(super) fn measure(
         let began = Instant::now();
         west.network.restart(BRIDGE)?;
         // The sender's roster chain arrives as one extra object.
-        north.network.wait(MEMBER, "every object", DEADLINE, has(objects + 1))?;
+        north.network.wait(MEMBER, "every object", DEADLINE, has_received(objects + 1))?;
         Ok(began.elapsed())
     })?;
+
     let peak = |side: &Consortium<'_>| {
         side.network.pid(BRIDGE).and_then(figures::peak_mib).context("cannot read the hub's memory usage")
     };
     let peak_mib = [peak(&west)?, peak(&north)?];
+
     let samples = samples.min(SAMPLES_MAX);
     let [publication_ms, withdrawal_ms] = story.step("Publish and withdraw objects one by one", || {
         runtime.block_on(one_by_one(west.hub(MEMBER), north.hub(MEMBER), samples))
     })?;
+
     west.network.stop_all()?;
     north.network.stop_all()?;
     let [published_per_s, crossed_per_s] = [published, crossed].map(|time| objects as f64 / time.as_secs_f64());
@@ -93,9 +101,9 @@ async fn one_by_one(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f6
     let mut hidden = Vec::new();
     for n in 0..samples {
         let (uuid, event) = fixture::small(&format!("bridged {n}"));
-        let order = json!({ "object": uuid, "class": "error", "reason": "a benchmark" });
+        let withdrawal = json!({ "object": uuid, "class": "error", "reason": "a benchmark" });
         for (route, body, is_served, times) in
-            [("/v1/publish", event, true, &mut served), ("/v1/withdraw", order, false, &mut hidden)]
+            [("/v1/publish", event, true, &mut served), ("/v1/withdraw", withdrawal, false, &mut hidden)]
         {
             let began = Instant::now();
             owner.post::<Value>(route, serde_json::to_vec(&body)?).await?;

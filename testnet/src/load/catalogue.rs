@@ -40,16 +40,21 @@ pub(super) fn import(hub: Hub<'_>, pid: Option<u32>, files: &[PathBuf]) -> Resul
     Ok(resident().zip(before).map(|(after, before)| after.saturating_sub(before)))
 }
 
-/// Each actor of the events is an alias of a group.
+/// Builds an invented STIX bundle in the shape of ATT&CK. Each actor of the benchmark's events is an alias of a
+/// group.
 fn bundle() -> Value {
-    let tactics =
-        Vec::from_iter((0..TACTICS).map(|n| {
-            entry("x-mitre-tactic", &format!("TA{n:04}"), json!({ "x_mitre_shortname": format!("tactic-{n}") }))
-        }));
+    let mut tactics = Vec::new();
+    for n in 0..TACTICS {
+        let fields = json!({ "x_mitre_shortname": format!("tactic-{n}") });
+        tactics.push(entry("x-mitre-tactic", &format!("TA{n:04}"), fields));
+    }
     let columns = Value::from_iter(tactics.iter().map(|tactic| tactic["id"].clone()));
     let matrix = entry("x-mitre-matrix", "enterprise-attack", json!({ "tactic_refs": columns }));
+
     let techniques =
         Vec::from_iter((0..TECHNIQUES).flat_map(|n| (0..=SUB_TECHNIQUES).map(move |sub| technique(n, sub))));
+
+    // Groups and software, each with the number of techniques that it uses.
     let groups = (0..GROUPS).map(|n| {
         let aliases = (0..ALIASES).map(|alias| format!("Group {n} alias {alias}"));
         let aliases = aliases.chain((n < events::ACTORS).then(|| events::actor(n * events::CLUSTER)));
@@ -58,6 +63,7 @@ fn bundle() -> Value {
     let software = (0..SOFTWARE).map(|n| {
         (entry("malware", &format!("S{n:04}"), json!({ "x_mitre_aliases": [format!("Tool {n}")] })), USES_PER_SOFTWARE)
     });
+
     let mut objects = vec![matrix];
     for (number, (user, count)) in groups.chain(software).enumerate() {
         for used in techniques.iter().cycle().skip(number).step_by(17).take(count) {
@@ -68,6 +74,7 @@ fn bundle() -> Value {
         }
         objects.push(user);
     }
+
     objects.extend(techniques.into_iter().chain(tactics));
     json!({ "type": "bundle", "id": format!("bundle--{}", events::uuid(0)), "objects": objects })
 }

@@ -127,21 +127,24 @@ pub(super) fn measure(
     topology: &Topology,
     options: &Options,
 ) -> Result<ConsoleBenchResults> {
-    let held = options.events;
+    let event_count = options.events;
     let attributes = usize::from(options.attributes);
-    ensure!(held >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
+    ensure!(event_count >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
+
     founding::found(story, programs, topology, None)?;
     topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     network.stop(PEER)?;
+
     let hub = network.hub(HUB);
     let catalogue_mib =
         story.step("Import the catalogues", || catalogue::import(hub, network.pid(HUB), &options.catalogue))?;
-    story.step(&format!("Publish {held} events"), || {
-        runtime.block_on(events::publish(hub.site, 0..held, |n| events::reported(n, attributes)))
+    story.step(&format!("Publish {event_count} events"), || {
+        runtime.block_on(events::publish(hub.site, 0..event_count, |n| events::reported(n, attributes)))
     })?;
-    let results = measure_filled(story, runtime, &network, held, attributes)?;
+
+    let results = measure_filled(story, runtime, &network, event_count, attributes)?;
     network.stop_all()?;
     Ok(ConsoleBenchResults { catalogue_mib, ..results })
 }
@@ -181,28 +184,35 @@ async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
     Ok(browser)
 }
 
-async fn analyse(client: &Client, held: usize) -> Result<Vec<Timing>> {
+/// Times word searches, related objects and the report at a hub with `event_count` events.
+async fn analyse(client: &Client, event_count: usize) -> Result<Vec<Timing>> {
     let mut timings = Vec::new();
-    let listed = |answer: Vec<u8>, list: &str| -> Result<()> {
+    let check_not_empty = |answer: Vec<u8>, list: &str| -> Result<()> {
         let count = serde_json::from_slice::<Value>(&answer)?[list].as_array().map_or(0, Vec::len);
         ensure!(count > 0, "the answer has nothing in `{list}`");
         Ok(())
     };
+
     for (name, text) in SEARCHES {
         let search = async |round: usize, sort: &str| {
-            let request = json!({ "text": text(any(round, held)), "sort": sort });
-            listed(client.post("search/objects", request.to_string()).await?, "hits")
+            let request = json!({ "text": text(any(round, event_count)), "sort": sort });
+            check_not_empty(client.post("search/objects", request.to_string()).await?, "hits")
         };
         let unranked = time(name, WORD_MS_MAX, async |round| search(round, "newest").await).await?;
         // Other rounds, so that the first searches have not warmed the caches for these.
         let ranked = time(name, PAGE_MS_MAX, async |round| search(ROUNDS + round, "relevance").await).await?;
         timings.push(Timing { ranked_ms: Some(ranked.median_ms), ..unranked });
     }
+
     let related = async |round| {
-        listed(client.get(&format!("search/related/{}", events::uuid(any(round, held)))).await?, "related")
+        check_not_empty(
+            client.get(&format!("search/related/{}", events::uuid(any(round, event_count)))).await?,
+            "related",
+        )
     };
     timings.push(time("related objects", RELATED_MS_MAX, related).await?);
-    timings.push(time("report", REPORT_MS_MAX, async |_| listed(client.get("report").await?, "sources")).await?);
+    timings
+        .push(time("report", REPORT_MS_MAX, async |_| check_not_empty(client.get("report").await?, "sources")).await?);
     Ok(timings)
 }
 

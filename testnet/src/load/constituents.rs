@@ -29,6 +29,7 @@ pub(crate) struct ConstituentBenchResults {
     pub(crate) one_ms: f64,
 }
 
+/// Imports `accounts` constituents at the hub `at`, publishes events about their networks, and times the matching.
 pub(super) fn measure(
     network: &mut Network<'_>,
     (at, other): (usize, usize),
@@ -37,10 +38,12 @@ pub(super) fn measure(
     network.stop(other)?;
     let hub = network.hub(at);
     let file = |name: &str| hub.site.directory.join(name).to_string_lossy().into_owned();
+
     let began = Instant::now();
     import(hub, accounts)?;
     let import_s = began.elapsed().as_secs_f64();
 
+    // Remember how many constituents each batch concerns, to check the matches.
     let events = accounts * EVENTS_PER_CONSTITUENT;
     let mut batches = Vec::new();
     for first in (0..events).step_by(EVENTS_PER_BATCH) {
@@ -59,25 +62,30 @@ pub(super) fn measure(
     network.stop(at)?;
     network.restart(at)?;
     let hub = network.hub(at);
-    let ask = |arguments: &[&str]| -> Result<Value> {
+
+    let query_concerns = |arguments: &[&str]| -> Result<Value> {
         Ok(serde_json::from_slice(&hub.run(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
     };
     let match_all = || -> Result<(f64, Value)> {
         let began = Instant::now();
         let mut last = Value::Null;
         for (uuid, concerned) in &batches {
-            last = ask(&[uuid, "--limit", "1"])?;
+            last = query_concerns(&[uuid, "--limit", "1"])?;
             ensure!(last["total"] == *concerned && last["excluded"] == 0, "{concerned} should be concerned: {last}");
         }
         Ok((began.elapsed().as_secs_f64(), last))
     };
+
     let (match_s, _) = match_all()?;
     let (again_s, last) = match_all()?;
+
     let began = Instant::now();
-    let one = ask(&["--account", last["constituents"][0]["account"].as_str().context("no account")?])?;
+    let matches_of_one =
+        query_concerns(&["--account", last["constituents"][0]["account"].as_str().context("no account")?])?;
     let one_ms = began.elapsed().as_secs_f64() * 1e3;
-    let reasons = one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());
-    ensure!(reasons.flatten().count() == EVENTS_PER_CONSTITUENT, "a constituent lacks its events: {one}");
+    let reasons =
+        matches_of_one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());
+    ensure!(reasons.flatten().count() == EVENTS_PER_CONSTITUENT, "a constituent lacks its events: {matches_of_one}");
     Ok(ConstituentBenchResults { accounts, events, import_s, match_s, again_s, one_ms })
 }
 

@@ -32,6 +32,7 @@ pub(crate) struct HistoryBenchResults {
     pub(super) peak_mib: [u64; 3],
 }
 
+/// Compares how fast `count` events reach a member as they are published, and a hub that is admitted afterwards.
 pub(super) fn measure(
     runtime: &Runtime,
     programs: &Programs,
@@ -52,6 +53,7 @@ pub(super) fn measure(
     let office = TestPkiAdmin { programs, topology: &topology };
     let roster =
         founding::admit_later(&office, &topology.hubs[NEWCOMER], &consortium, 2, &["--history-from=2020-01-01"])?;
+
     // The hubs are restarted so that their peak memory is that of history. The origin learns of the roster only then.
     network.stop(ORIGIN)?;
     network.hub(MEMBER).import_roster(&roster)?;
@@ -59,6 +61,7 @@ pub(super) fn measure(
     let began = Instant::now();
     let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
     let history_per_s = rate_of_arrival(&topology.hubs[NEWCOMER], count, began)?;
+
     let peak = |hub| network.pid(hub).and_then(figures::peak_mib).context("cannot read the memory of a hub");
     let peak_mib = [peak(ORIGIN)?, peak(MEMBER)?, peak(NEWCOMER)?];
     network.stop_all()?;

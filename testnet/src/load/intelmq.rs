@@ -49,13 +49,15 @@ pub(crate) struct IntelMqBenchResults {
     pub(crate) peer_per_s: Option<f64>,
 }
 
-/// Rounds `events` up to a multiple of 10,000, so that no partial batch is left waiting.
+/// Times submitting IntelMQ events in batches, collecting them again, and submitting them one by one. Rounds
+/// `events` up to a multiple of 10,000, so that no partial batch is left waiting.
 pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBenchResults> {
     let client = Client::with(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);
-    let before = hub.status()?.objects;
+    let objects_before = hub.status()?.objects;
     let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| event(n).to_string() + "\n").collect();
     let bodies: Vec<String> = (0..events).step_by(EVENTS_PER_REQUEST).map(lines).collect();
+
     let began = Instant::now();
     let requests = stream::iter(bodies).map(|body| client.post(EVENTS, body)).buffer_unordered(REQUESTS_AT_A_TIME);
     for receipt in requests.try_collect::<Vec<_>>().await? {
@@ -63,6 +65,7 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
         ensure!(receipt["accepted"] == EVENTS_PER_REQUEST, "not all events were accepted: {receipt}");
     }
     let acknowledged_per_s = per_second(events, began);
+
     // Any of the requests that were under way together may be in the last batch.
     for request in 0..REQUESTS_AT_A_TIME {
         let last = event(events - 1 - request * EVENTS_PER_REQUEST);
@@ -83,18 +86,15 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
     }
     ensure!(collected == events, "{collected} of {events} events were collected");
     let collected_per_s = per_second(events, began);
-    let objects = hub.status()?.objects - before;
+    let objects = hub.status()?.objects - objects_before;
 
     let began = Instant::now();
     for n in 0..SINGLE_EVENTS {
         client.post(EVENTS, event(n).to_string()).await?;
     }
     let single_per_s = per_second(SINGLE_EVENTS, began);
-    let peer_per_s = std::env::var_os(PYTHON).filter(|python| !python.is_empty()).map(|python| -> Result<f64> {
-        let output = run(Command::new(python).args(["-c", ONE_BOT, &event(0).to_string()]), &[0])?;
-        Ok(String::from_utf8(output.stdout)?.trim().parse()?)
-    });
-    let peer_per_s = peer_per_s.transpose()?;
+
+    let peer_per_s = measure_intelmq_baseline()?;
     Ok(IntelMqBenchResults {
         events,
         acknowledged_per_s,
@@ -104,6 +104,13 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
         single_per_s,
         peer_per_s,
     })
+}
+
+/// Events per second of a minimal IntelMQ bot, or `None` if IntelMQ is not installed.
+fn measure_intelmq_baseline() -> Result<Option<f64>> {
+    let Some(python) = std::env::var_os(PYTHON).filter(|python| !python.is_empty()) else { return Ok(None) };
+    let output = run(Command::new(python).args(["-c", ONE_BOT, &event(0).to_string()]), &[0])?;
+    Ok(Some(String::from_utf8(output.stdout)?.trim().parse()?))
 }
 
 fn per_second(events: usize, began: Instant) -> f64 {

@@ -36,6 +36,7 @@ pub(crate) struct LakeBenchResults {
     pub(crate) searched_per_s: f64,
 }
 
+/// Times a full export and one after a withdrawal, with `observables` observables and with ten times as many.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -48,6 +49,7 @@ pub(super) fn measure(
     let mut published = 0;
     let mut measured = Vec::new();
     let small = observables.div_ceil(ATTRIBUTES).max(1);
+
     for size in [small, 10 * small] {
         // One more, for the one that is withdrawn.
         let end = size + measured.len();
@@ -55,20 +57,24 @@ pub(super) fn measure(
         story.step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
             let site = network.hub(hub).site;
             let event = |n| events::event(n, ATTRIBUTES, None);
-            let publish =
-                |first| runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event));
-            (published..end).step_by(EVENTS_AT_A_TIME).try_for_each(publish)
+            for first in (published..end).step_by(EVENTS_AT_A_TIME) {
+                runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event))?;
+            }
+            Ok(())
         })?;
         published = end;
+
         let tables = directory.join(format!("tables-{size}"));
         let mut figures = story.step("Restart it and export", || {
             network.stop(hub)?;
             network.restart(hub)?;
             export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
         })?;
+
         // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(peer)?;
         network.wait_until_connected()?;
+
         let event: Value = serde_json::from_str(&events::event(end - 1, 0, None))?;
         let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;
         network.hub(hub).run(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
@@ -78,6 +84,7 @@ pub(super) fn measure(
     Ok(measured)
 }
 
+/// Exports into `tables`, and measures rate, memory and file sizes. The caller fills in `withdrawal_s`.
 fn export(
     runtime: &Runtime,
     network: &Network<'_>,
@@ -90,11 +97,14 @@ fn export(
     let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
     let files = std::fs::read_dir(tables.join("observables"))?.map(|file| Ok(file?.metadata()?.len()));
     let sizes = files.collect::<Result<Vec<u64>>>()?;
+
+    // The baseline: the same attributes through the MISP API.
     let limit = observables.min(SEARCHED_MAX);
     let began = Instant::now();
     let found = runtime.block_on(client.post("attributes/restSearch", json!({ "limit": limit }).to_string()))?;
     let searched_per_s = limit as f64 / began.elapsed().as_secs_f64();
     ensure!(String::from_utf8(found)?.matches(".example.org").count() == limit, "the search is incomplete");
+
     let bytes_per_row = sizes.iter().sum::<u64>() as f64 / observables as f64;
     Ok(LakeBenchResults {
         observables,

@@ -32,7 +32,7 @@ pub(crate) struct Latency {
     pub(crate) sign_p50_ms: f64,
 }
 
-/// Publishes and waits at every other hub.
+/// Publishes `count` urgent objects one by one, and times the acknowledgement and the arrival at every other hub.
 pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Latency> {
     runtime.block_on(async {
         let others = network.hubs().enumerate().filter(|(n, _)| *n != publisher).map(|(_, hub)| hub.site);
@@ -42,6 +42,7 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
         }
         let site = network.hub(publisher).site;
         let mut client = ControlConnection::connect(site).await?;
+
         let mut acknowledged = Vec::new();
         let mut stored = Vec::new();
         let mut signed = Vec::new();
@@ -51,31 +52,34 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
             let (uuid, event) = fixture::small(&format!("urgent {n}"));
             let body = serde_json::to_vec(&event)?;
             let target = format!("/v1/objects/{uuid}?wait_s=60");
+
+            // The other hubs are asked first. Each responds once it has stored the object.
             let began = Instant::now();
-            let waiting: Vec<_> = clients
-                .drain(..)
-                .map(|mut client| {
-                    let target = target.clone();
-                    tokio::spawn(async move {
-                        let _: Value = client.get(&target).await?;
-                        anyhow::Ok((client, began.elapsed()))
-                    })
-                })
-                .collect();
+            let mut waiting = Vec::new();
+            for mut receiver in clients.drain(..) {
+                let target = target.clone();
+                waiting.push(tokio::spawn(async move {
+                    let _: Value = receiver.get(&target).await?;
+                    anyhow::Ok((receiver, began.elapsed()))
+                }));
+            }
+
             let _: PublishOutput = client.post("/v1/publish?lane=urgent", body).await?;
             let answered = began.elapsed();
             for waiter in waiting {
-                let (client, arrived) = waiter.await??;
-                clients.push(client);
+                let (receiver, arrived) = waiter.await??;
+                clients.push(receiver);
                 if n >= WARM_UP {
                     stored.push(arrived);
                 }
             }
+
             if n >= WARM_UP {
                 acknowledged.push(answered);
                 signed.extend(figures::sign_ms(site)?.map(|ms| Duration::from_secs_f64(ms / 1_000.0)));
             }
         }
+
         Ok(Latency {
             samples: stored.len(),
             acknowledged_p50_ms: percentile(&mut acknowledged, 50)?,

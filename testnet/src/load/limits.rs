@@ -29,11 +29,13 @@ pub(crate) fn measure(directory: &Path) -> Result<SignatureRates> {
     let ml_dsa_key = keys.generate_ml_dsa_65(&ml_dsa)?;
     let first = keys.sign_p384(&p384, &MESSAGE)?;
     let second = keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?;
+
     let signatures_per_s = rate(|| {
         keys.sign_p384(&p384, &MESSAGE)?;
         keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?;
         Ok(())
     })?;
+
     let verifications_per_s = rate(|| {
         let both = Verifier.verify_p384(&p384_key, &MESSAGE, &first)
             && Verifier.verify_ml_dsa_65(&ml_dsa_key, &MESSAGE, &second);

@@ -38,7 +38,8 @@ pub(crate) struct MatchingBenchResults {
     pub(super) answered_ms: [f64; 2],
 }
 
-/// `offered` is rounded up to whole objects.
+/// Measures what an offer of `offered` values, rounded up to whole objects, costs its holder, and times a query to
+/// all holders.
 pub(super) fn measure(
     story: &StepReporter,
     programs: &Programs,
@@ -49,49 +50,63 @@ pub(super) fn measure(
     let topology = consortium::lay_out(directory, "matching", &countries)?;
     let file = topology.root.join("values.txt");
     let offered = offered.max(1).next_multiple_of(PER_OBJECT);
+
     let mut hubs =
         story.step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
             let mut hubs = Consortium::start("matching", programs, &topology)?;
             matching::give_roles(&mut hubs, countries.len())?;
             for holder in 1..=HOLDERS {
-                for first in (0..if holder == LARGE { offered } else { PER_OBJECT }).step_by(PER_OBJECT) {
+                let count = if holder == LARGE { offered } else { PER_OBJECT };
+                for first in (0..count).step_by(PER_OBJECT) {
                     matching::hold(hubs.hub(holder), &file, &values(holder, first..first + PER_OBJECT))?;
                 }
             }
             Ok(hubs)
         })?;
+
     let consent = format!("[matching]\nper_day = {}", ASKED * ROUNDS);
     let (offer_cpu_s, offer_more_mib) = story.step("Restart a holder without and with an offer", || {
         hubs.reconfigure(LARGE)?;
         let (cpu_before, mib_before) = cost(&hubs)?;
+
         hubs.hub(LARGE).site.append_config(&consent)?;
         hubs.reconfigure(LARGE)?;
         wait_for_offers(&mut hubs, 1)?;
         let (cpu, mib) = cost(&hubs)?;
+
         let list: Value = hubs.hub(LARGE).ask(&["match", "list"])?;
         ensure!(list["offer"]["values"] == offered, "the offer of {offered} values is {}", list["offer"]);
         Ok((cpu - cpu_before, mib.saturating_sub(mib_before)))
     })?;
+
     let answered_ms = story.step(&format!("Ask all for {ASKED} values"), || {
         for holder in LARGE + 1..=HOLDERS {
             hubs.hub(holder).site.append_config(&consent)?;
             hubs.reconfigure(holder)?;
         }
         wait_for_offers(&mut hubs, HOLDERS)?;
-        let held = (1..=HOLDERS).flat_map(|holder| values(holder, 0..MATCHES));
-        std::fs::write(&file, Vec::from_iter(held.chain(values(ASKER, 0..ASKED)).take(ASKED)).join("\n"))?;
-        let mut times = Vec::new();
-        for _ in 0..ROUNDS {
-            let began = Instant::now();
-            let query = matching::query(hubs.hub(ASKER), &["ask", "--wait=2m", "--file", &file.to_string_lossy()])?;
-            times.push(began.elapsed());
-            let is_right = query.hubs.len() == HOLDERS && query.hubs.iter().all(|holder| holder.matches == MATCHES);
-            ensure!(is_right, "the answers are {:?}", query.hubs);
-        }
-        Ok([percentile(&mut times, 50)?, percentile(&mut times, 100)?])
+        time_queries(&hubs, &file)
     })?;
+
     hubs.network.stop_all()?;
     Ok(MatchingBenchResults { offered, offer_cpu_s, offer_more_mib, answered_ms })
+}
+
+/// Asks all holders for values of which each has [`MATCHES`]. Returns the median and maximum milliseconds.
+fn time_queries(hubs: &Consortium<'_>, file: &Path) -> Result<[f64; 2]> {
+    let matching_values = (1..=HOLDERS).flat_map(|holder| values(holder, 0..MATCHES));
+    std::fs::write(file, Vec::from_iter(matching_values.chain(values(ASKER, 0..ASKED)).take(ASKED)).join("\n"))?;
+
+    let mut times = Vec::new();
+    for _ in 0..ROUNDS {
+        let began = Instant::now();
+        let query = matching::query(hubs.hub(ASKER), &["ask", "--wait=2m", "--file", &file.to_string_lossy()])?;
+        times.push(began.elapsed());
+
+        let is_right = query.hubs.len() == HOLDERS && query.hubs.iter().all(|holder| holder.matches == MATCHES);
+        ensure!(is_right, "the answers are {:?}", query.hubs);
+    }
+    Ok([percentile(&mut times, 50)?, percentile(&mut times, 100)?])
 }
 
 fn values(holder: usize, numbers: Range<usize>) -> Vec<String> {

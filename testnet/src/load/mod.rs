@@ -56,14 +56,84 @@ const WRITES: [&[BenchmarkKind]; 3] = [
     &[BenchmarkKind::Intelmq],
 ];
 
-/// Measures in a new directory and prints the table.
+/// Parts that each create their own hubs, in the order in which they run.
+const STANDALONE: &[(BenchmarkKind, MeasurePart)] = &[
+    (BenchmarkKind::Reads, measure_reads),
+    (BenchmarkKind::Words, measure_words),
+    (BenchmarkKind::Lake, measure_lake),
+    (BenchmarkKind::Blocklist, measure_blocklist),
+    (BenchmarkKind::Constituents, measure_constituents),
+    (BenchmarkKind::Withdrawal, measure_withdrawal),
+    (BenchmarkKind::Alerts, measure_alerts),
+    (BenchmarkKind::Attachments, measure_attachments),
+    (BenchmarkKind::Bridge, measure_bridge),
+    (BenchmarkKind::History, measure_history),
+    (BenchmarkKind::Matching, measure_matching),
+    (BenchmarkKind::Postgres, measure_postgres),
+    (BenchmarkKind::Console, measure_console),
+    (BenchmarkKind::Year, measure_year),
+];
+
+type MeasurePart = fn(&BenchContext<'_>, &mut BenchmarkResults) -> Result<()>;
+
+/// What all parts of a run share.
+struct BenchContext<'a> {
+    story: &'a StepReporter,
+    runtime: &'a Runtime,
+    programs: &'a Programs,
+    directory: &'a Path,
+    options: &'a Options,
+}
+
+/// Runs the selected benchmarks in a new directory, and prints the table of results.
 pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResults> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, 3, OFFICERS)?;
     let story = StepReporter::new();
     let runtime = Runtime::new().context("cannot start the async runtime")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
-    let mut figures = BenchmarkResults {
+    let mut figures = empty_results(limits);
+
+    // A whole run takes hours, so a failed part does not stop the others.
+    let mut failures = Vec::new();
+    let mut run_part = |is_wanted: bool, measure: &mut dyn FnMut() -> Result<()>| {
+        if is_wanted && let Err(error) = measure() {
+            story.say(&format!("This part failed: {error:#}"));
+            failures.push(format!("{error:#}"));
+        }
+    };
+
+    for (number, parts) in WRITES.into_iter().enumerate() {
+        let only = Vec::from_iter(parts.iter().copied().filter(|part| options.wants(*part)));
+        let options = Options { only, ..options.clone() };
+        run_part(!options.only.is_empty(), &mut || {
+            // The first group uses the network in `directory` itself. Each later one gets empty hubs.
+            let own = match number {
+                0 => None,
+                _ => Some(Topology::create(&directory.join(format!("writes-{number}")), 3, OFFICERS)?),
+            };
+            let mut programs = programs.clone();
+            programs.reports_allocations = true;
+            let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
+            writes(&story, &runtime, &mut network, directory, &options, &mut figures)?;
+            network.stop_all()
+        });
+    }
+
+    let context = BenchContext { story: &story, runtime: &runtime, programs: &programs, directory, options };
+    for (kind, measure) in STANDALONE {
+        run_part(options.wants(*kind), &mut || measure(&context, &mut figures));
+    }
+
+    println!("\nResults");
+    story.table(&table::rows(&figures));
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(figures)
+}
+
+/// The results before any benchmark has run: only the machine's signature rates.
+fn empty_results(limits: limits::SignatureRates) -> BenchmarkResults {
+    BenchmarkResults {
         latency: None,
         throughput: None,
         national: None,
@@ -85,126 +155,135 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
         constituents: None,
         year: vec![],
         limits,
-    };
-    // A whole run takes hours, so a failed part does not stop the others.
-    let mut failures = Vec::new();
-    let mut run_part = |is_wanted: bool, measure: &mut dyn FnMut() -> Result<()>| {
-        if is_wanted && let Err(error) = measure() {
-            story.say(&format!("This part failed: {error:#}"));
-            failures.push(format!("{error:#}"));
-        }
-    };
-    for (number, parts) in WRITES.into_iter().enumerate() {
-        let only = Vec::from_iter(parts.iter().copied().filter(|part| options.wants(*part)));
-        let options = Options { only, ..options.clone() };
-        run_part(!options.only.is_empty(), &mut || {
-            let own = (number > 0).then(|| Topology::create(&directory.join(format!("writes-{number}")), 3, OFFICERS));
-            let own = own.transpose()?;
-            let mut programs = programs.clone();
-            programs.reports_allocations = true;
-            let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
-            writes(&story, &runtime, &mut network, directory, &options, &mut figures)?;
-            network.stop_all()
-        });
     }
-    run_part(options.wants(BenchmarkKind::Reads), &mut || {
-        // A network of its own, so that the hub holds exactly these events.
-        let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
-        let mut network = start(&story, &programs, &topology)?;
-        let load = ([options.baseline, options.events], usize::from(options.attributes));
-        figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Words), &mut || {
-        let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
-        let mut network = start(&story, &programs, &topology)?;
-        network.stop(AWAY)?;
-        let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
-        figures.words = Some(story.step("Publish events with and without words", measure)?);
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Lake), &mut || {
-        let directory = directory.join("lake");
-        let topology = Topology::create(&directory, 2, OFFICERS)?;
-        let mut network = start(&story, &programs, &topology)?;
-        let hubs = (PUBLISHER, AWAY);
-        figures.lake = lake::measure(&story, &runtime, &mut network, hubs, &directory, options.observables)?;
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Blocklist), &mut || {
-        let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
-        let mut network = start(&story, &programs, &topology)?;
-        let hubs = (PUBLISHER, AWAY);
-        figures.blocklist = Some(blocklist::measure(&story, &runtime, &mut network, hubs, options.listed)?);
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Constituents), &mut || {
-        let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
-        let mut network = start(&story, &programs, &topology)?;
-        let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
-        figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Withdrawal), &mut || {
-        let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
-        let mut network = start(&story, &programs, &topology)?;
-        let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
-        figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Alerts), &mut || {
-        let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
-        founding::found(&story, &programs, &topology, None)?;
-        let webhooks = alerts::configure(&runtime, &topology, directory)?;
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        let measure = || alerts::measure(&runtime, &network, webhooks, options.urgent, options.bulk);
-        figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Attachments), &mut || {
-        let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
-        founding::found(&story, &programs, &topology, None)?;
-        let webhook = alerts::configure(&runtime, &topology, directory)?.pop().context("there is no receiver")?;
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        let load = (options.mib, options.urgent);
-        let measure = || attachments::measure(&runtime, &mut network, webhook, directory, load);
-        figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
-        network.stop_all()
-    });
-    run_part(options.wants(BenchmarkKind::Bridge), &mut || {
-        let load = (options.bridged, options.urgent);
-        figures.bridge = Some(bridge::measure(&story, &runtime, &programs, directory, load)?);
-        Ok(())
-    });
-    run_part(options.wants(BenchmarkKind::History), &mut || {
-        let measure = || history::measure(&runtime, &programs, directory, options.history);
-        figures.history = Some(story.step("Publish events, then admit a hub with history", measure)?);
-        Ok(())
-    });
-    run_part(options.wants(BenchmarkKind::Matching), &mut || {
-        figures.matching = Some(matching::measure(&story, &programs, directory, options.offered)?);
-        Ok(())
-    });
-    run_part(options.wants(BenchmarkKind::Postgres) && !options.postgres.is_empty(), &mut || {
-        figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);
-        Ok(())
-    });
-    run_part(options.wants(BenchmarkKind::Console), &mut || {
-        let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
-        figures.console = Some(console::measure(&story, &runtime, &programs, &topology, options)?);
-        Ok(())
-    });
-    run_part(options.wants(BenchmarkKind::Year), &mut || {
-        year::measure(&story, &runtime, &programs, &directory.join("year"), options, &mut figures.year)
-    });
-    println!("\nResults");
-    story.table(&table::rows(&figures));
-    ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(figures)
 }
 
+fn measure_reads(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    // A network of its own, so that the hub holds exactly these events.
+    let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
+    let mut network = start(story, programs, &topology)?;
+    let load = ([options.baseline, options.events], usize::from(options.attributes));
+    figures.reads = reads::measure(story, runtime, &mut network, (PUBLISHER, AWAY), load)?;
+    network.stop_all()
+}
+
+fn measure_words(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
+    let mut network = start(story, programs, &topology)?;
+    network.stop(AWAY)?;
+    let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
+    figures.words = Some(story.step("Publish events with and without words", measure)?);
+    network.stop_all()
+}
+
+fn measure_lake(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let directory = directory.join("lake");
+    let topology = Topology::create(&directory, 2, OFFICERS)?;
+    let mut network = start(story, programs, &topology)?;
+    let hubs = (PUBLISHER, AWAY);
+    figures.lake = lake::measure(story, runtime, &mut network, hubs, &directory, options.observables)?;
+    network.stop_all()
+}
+
+fn measure_blocklist(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
+    let mut network = start(story, programs, &topology)?;
+    let hubs = (PUBLISHER, AWAY);
+    figures.blocklist = Some(blocklist::measure(story, runtime, &mut network, hubs, options.listed)?);
+    network.stop_all()
+}
+
+fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, programs, directory, options, .. } = *context;
+    let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
+    let mut network = start(story, programs, &topology)?;
+    let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
+    figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
+    network.stop_all()
+}
+
+fn measure_withdrawal(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
+    let mut network = start(story, programs, &topology)?;
+    let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
+    figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
+    network.stop_all()
+}
+
+fn measure_alerts(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
+    founding::found(story, programs, &topology, None)?;
+    let webhooks = alerts::configure(runtime, &topology, directory)?;
+    let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
+    let measure = || alerts::measure(runtime, &network, webhooks, options.urgent, options.bulk);
+    figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
+    network.stop_all()
+}
+
+fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
+    founding::found(story, programs, &topology, None)?;
+    let webhook = alerts::configure(runtime, &topology, directory)?.pop().context("there is no receiver")?;
+    let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
+    let load = (options.mib, options.urgent);
+    let measure = || attachments::measure(runtime, &mut network, webhook, directory, load);
+    figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
+    network.stop_all()
+}
+
+fn measure_bridge(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let load = (options.bridged, options.urgent);
+    figures.bridge = Some(bridge::measure(story, runtime, programs, directory, load)?);
+    Ok(())
+}
+
+fn measure_history(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let measure = || history::measure(runtime, programs, directory, options.history);
+    figures.history = Some(story.step("Publish events, then admit a hub with history", measure)?);
+    Ok(())
+}
+
+fn measure_matching(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, programs, directory, options, .. } = *context;
+    figures.matching = Some(matching::measure(story, programs, directory, options.offered)?);
+    Ok(())
+}
+
+fn measure_postgres(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    if options.postgres.is_empty() {
+        return Ok(());
+    }
+
+    figures.postgres = Some(postgres::measure(story, runtime, programs, directory, options)?);
+    Ok(())
+}
+
+fn measure_console(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
+    figures.console = Some(console::measure(story, runtime, programs, &topology, options)?);
+    Ok(())
+}
+
+fn measure_year(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    year::measure(story, runtime, programs, &directory.join("year"), options, &mut figures.year)
+}
+
+/// Runs those of the selected benchmarks that publish into a shared network of three hubs, and adds their results
+/// to `figures`.
 fn writes(
     story: &StepReporter,
     runtime: &Runtime,
@@ -218,19 +297,23 @@ fn writes(
         let measure = || transfer::measure(runtime, network, directory, (PUBLISHER, READER), options.bulk);
         figures.transfer = Some(story.step(&title, measure)?);
     }
+
     if options.wants(BenchmarkKind::Urgent) {
         let title = format!("Publish {} urgent objects one by one", options.urgent);
         figures.latency = Some(story.step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
     }
+
     if options.wants(BenchmarkKind::Misp) {
         let measure = || national::measure(runtime, network, (PUBLISHER, READER), options);
         figures.national = Some(story.step("MISP clients add, pull and search events", measure)?);
     }
+
     if options.wants(BenchmarkKind::Bulk) {
         let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", options.bulk);
         let measure = || throughput::measure(runtime, network, PUBLISHER, AWAY, options.bulk);
         figures.throughput = Some(story.step(&title, measure)?);
     }
+
     if options.wants(BenchmarkKind::Large) {
         // Stop the recipients, which in production would not share the publisher's CPUs.
         [AWAY, READER].into_iter().try_for_each(|hub| network.stop(hub))?;
@@ -238,6 +321,7 @@ fn writes(
         let title = format!("Submit events of {} attributes", options.large);
         figures.large = Some(story.step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
     }
+
     if options.wants(BenchmarkKind::Intelmq) {
         let recipients: Vec<usize> = network.running().into_iter().filter(|hub| *hub != PUBLISHER).collect();
         recipients.into_iter().try_for_each(|hub| network.stop(hub))?;

@@ -25,6 +25,7 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     else {
         return Ok(None);
     };
+
     let port = ports::take()?;
     let [certificate, key, config, input, log] =
         ["pem", "key", "conf", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
@@ -32,6 +33,7 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     std::fs::write(&certificate, certified.cert.pem())?;
     std::fs::write(&key, certified.signing_key.serialize_pem())?;
     std::fs::write(&input, messages.join("\n") + "\n")?;
+
     // `user root` keeps a broker that root started from switching to a user who cannot read this directory.
     let settings = format!(
         "user root\nmax_queued_messages 0\nset_tcp_nodelay true\nlistener {port} 127.0.0.1\nallow_anonymous true\ncertfile {}\nkeyfile {}\n",
@@ -40,6 +42,7 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     );
     std::fs::write(&config, settings)?;
     let _broker = Daemon::start(command_killed_with_parent(&broker).arg("-c").arg(&config), &log)?;
+
     let client = |program: &Path| {
         let mut command = command_killed_with_parent(program);
         command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-t", TOPIC, "-q", "1", "--nodelay"]);
@@ -54,8 +57,11 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     for _ in 0..SUBSCRIBERS {
         subscribers.push(subscribe(client(&subscriber), messages.len(), progress.clone())?);
     }
+
+    // Each subscriber reports twice: once it is subscribed, and once it has all messages.
     let wait = || (0..SUBSCRIBERS).try_for_each(|_| reports.recv_timeout(DEADLINE));
     wait().context("the subscribers of mosquitto do not connect")?;
+
     let began = Instant::now();
     let _publisher = Daemon::start(client(&publisher).arg("-l").stdin(File::open(&input)?), &log)?;
     wait().context("mosquitto does not deliver every message")?;

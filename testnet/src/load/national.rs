@@ -55,58 +55,59 @@ pub(crate) struct MispBenchResults {
     pub(crate) large_ms_per_mib: f64,
 }
 
+/// Times MISP clients that submit events at the hub `writer`, and pull and search them at the hub `reader`.
 pub(super) fn measure(
     runtime: &Runtime,
     network: &mut Network<'_>,
     (writer, reader): (usize, usize),
-    amount: &Options,
+    options: &Options,
 ) -> Result<MispBenchResults> {
-    let here = Client::of(&network.hub(writer))?;
-    let there = Client::of(&network.hub(reader))?;
-    let before = network.hub(reader).status()?.objects as usize;
+    let writer_client = Client::of(&network.hub(writer))?;
+    let reader_client = Client::of(&network.hub(reader))?;
+    let objects_before = network.hub(reader).status()?.objects as usize;
+
     runtime.block_on(async {
-        here.push(event("national warm-up", 1).to_string()).await?;
+        writer_client.push(event("national warm-up", 1).to_string()).await?;
+
         // Stop the recipients, which in production would not share the publisher's CPUs.
         let others: Vec<usize> = network.running().into_iter().filter(|hub| *hub != writer).collect();
         others.iter().try_for_each(|hub| network.stop(*hub))?;
-        let large = event("large", amount.large).to_string();
-        let length = large.len();
-        let began = Instant::now();
-        here.push(large).await?;
-        let large_ms_per_mib = ms_per_mib(began.elapsed().as_secs_f64(), length);
 
+        let large_ms_per_mib = measure_large_event(&writer_client, options.large).await?;
         let mut added_per_s = Vec::new();
-        for way in WAYS_IN {
-            added_per_s.push((way, add_all(&here, way).await?));
+        for pattern in WAYS_IN {
+            added_per_s.push((pattern, add_all(&writer_client, pattern).await?));
         }
         others.iter().try_for_each(|hub| network.restart(*hub))?;
         network.wait_until_connected()?;
 
-        let events = (0..amount.pulled).map(|n| event(&format!("pulled {n}"), ATTRIBUTES));
-        let feed = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;
-        let _: PublishOutput =
-            ControlConnection::connect(network.hub(writer).site).await?.post("/v1/publish", feed).await?;
-        let all = amount.pulled + WAYS_IN.iter().map(|way| way.events).sum::<usize>() + 2;
+        publish_feed(network, writer, options.pulled).await?;
+
+        // The two others are the warm-up and the large event.
+        let event_count = options.pulled + WAYS_IN.iter().map(|pattern| pattern.events).sum::<usize>() + 2;
         #[allow(clippy::disallowed_methods, reason = "the only call in this program")]
         tokio::task::block_in_place(|| {
             eventually("every event", ARRIVAL_DEADLINE, || {
-                Ok((network.hub(reader).status()?.objects >= (before + all) as u64).then_some(()))
+                Ok((network.hub(reader).status()?.objects >= (objects_before + event_count) as u64).then_some(()))
             })
         })?;
-        let began = Instant::now();
-        let pulled = pull_all(&there).await?;
-        let pull_s = began.elapsed().as_secs_f64();
-        ensure!(pulled >= all, "{pulled} of {all} events were pulled");
 
         let began = Instant::now();
-        let found = there.post("attributes/restSearch", json!({ "type": "domain" }).to_string()).await?;
+        let pulled = pull_all(&reader_client).await?;
+        let pull_s = began.elapsed().as_secs_f64();
+        ensure!(pulled >= event_count, "{pulled} of {event_count} events were pulled");
+
+        let began = Instant::now();
+        let found = reader_client.post("attributes/restSearch", json!({ "type": "domain" }).to_string()).await?;
         let search_s = began.elapsed().as_secs_f64();
+
+        // The baseline: parsing and serialising the same response in this process.
         let began = Instant::now();
         let answer: Value = serde_json::from_slice(&found)?;
         let written = answer.to_string().len();
         let json_s = began.elapsed().as_secs_f64();
         let attributes = answer["response"]["Attribute"].as_array().map_or(0, Vec::len);
-        ensure!(attributes >= amount.pulled * ATTRIBUTES && written > 0, "{attributes} attributes were found");
+        ensure!(attributes >= options.pulled * ATTRIBUTES && written > 0, "{attributes} attributes were found");
 
         Ok(MispBenchResults {
             added_per_s,
@@ -115,10 +116,27 @@ pub(super) fn measure(
             searched_per_s: attributes as f64 / search_s,
             json_per_s: attributes as f64 / json_s,
             json_ms_per_mib: ms_per_mib(json_s, found.len()),
-            refused_ms_per_mib: slowest_refusal(&here).await?,
+            refused_ms_per_mib: slowest_refusal(&writer_client).await?,
             large_ms_per_mib,
         })
     })
+}
+
+/// Submits one event with `attributes` attributes. Returns milliseconds per MiB.
+async fn measure_large_event(client: &Client, attributes: usize) -> Result<f64> {
+    let document = event("large", attributes).to_string();
+    let length = document.len();
+    let began = Instant::now();
+    client.push(document).await?;
+    Ok(ms_per_mib(began.elapsed().as_secs_f64(), length))
+}
+
+/// Publishes `count` ordinary events in one document.
+async fn publish_feed(network: &Network<'_>, hub: usize, count: usize) -> Result<()> {
+    let events = (0..count).map(|n| event(&format!("pulled {n}"), ATTRIBUTES));
+    let feed = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;
+    let _: PublishOutput = ControlConnection::connect(network.hub(hub).site).await?.post("/v1/publish", feed).await?;
+    Ok(())
 }
 
 fn ms_per_mib(seconds: f64, bytes: usize) -> f64 {
@@ -138,8 +156,8 @@ async fn add_all(client: &Client, way: SubmissionPattern) -> Result<f64> {
 /// Pulls every event, as an empty MISP server would. Returns their number.
 async fn pull_all(client: &Client) -> Result<usize> {
     client.get("servers/getVersion").await?;
-    let asked = json!({ "minimal": 1, "published": 1 }).to_string();
-    let lines: Vec<Value> = serde_json::from_slice(&client.post("events/index", asked).await?)?;
+    let filter = json!({ "minimal": 1, "published": 1 }).to_string();
+    let lines: Vec<Value> = serde_json::from_slice(&client.post("events/index", filter).await?)?;
     for line in &lines {
         client.pull(line["uuid"].as_str().context("an event without a UUID")?).await?;
     }

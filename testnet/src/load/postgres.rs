@@ -26,6 +26,7 @@ pub(crate) struct BackendBenchResults {
     pub(crate) published_per_s: f64,
 }
 
+/// Runs the same searches and bulk publish on the embedded store and on PostgreSQL.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -33,20 +34,27 @@ pub(super) fn measure(
     directory: &Path,
     options: &Options,
 ) -> Result<BackendComparison> {
-    let measure = |name: &str, hosts: &[String]| -> Result<BackendBenchResults> {
+    let measure_backend = |name: &str, hosts: &[String]| -> Result<BackendBenchResults> {
         let mut topology = Topology::create(&directory.join(name), 2, OFFICERS)?;
         topology.hubs[PUBLISHER].postgres = hosts.to_vec();
         let mut network = start(story, programs, &topology)?;
+
         let load = ([options.baseline, options.events], usize::from(options.attributes));
         let reads = reads::measure(story, runtime, &mut network, (PUBLISHER, AWAY), load)?.pop();
+
         // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(AWAY)?;
         network.wait_until_connected()?;
         network.stop(AWAY)?;
+
         let title = format!("Publish {} objects in bulk ({name})", options.bulk);
         let spent = story.step(&title, || throughput::publish(runtime, &network, PUBLISHER, options.bulk))?;
         network.stop_all()?;
         Ok(BackendBenchResults { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
     };
-    Ok(BackendComparison { embedded: measure("embedded", &[])?, postgres: measure("postgres", &options.postgres)? })
+
+    Ok(BackendComparison {
+        embedded: measure_backend("embedded", &[])?,
+        postgres: measure_backend("postgres", &options.postgres)?,
+    })
 }

@@ -105,7 +105,7 @@ const SEARCHES: [SearchBenchCase; 8] = [
     },
 ];
 
-/// Fills a hub up to each size in turn, while its only peer is stopped.
+/// Fills a hub up to each size in turn, while its only peer is stopped, and times searches after a restart.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -115,21 +115,25 @@ pub(super) fn measure(
 ) -> Result<Vec<SearchBenchResults>> {
     ensure!(VALUES <= sizes[0] && sizes[0] < sizes[1], "the sizes must ascend, from {VALUES} events or more");
     let client = Client::of(&network.hub(hub))?;
-    let mut held = 0;
+
+    let mut event_count = 0;
     let mut measured = Vec::new();
     for size in sizes {
-        if held > 0 {
+        if event_count > 0 {
             // A restarted hub cannot sign until a peer has confirmed its log.
             network.restart(peer)?;
             network.wait_until_connected()?;
         }
         network.stop(peer)?;
+
         story.step(&format!("Publish events until the hub holds {size}"), || {
-            runtime.block_on(fill(network, hub, held..size, attributes))
+            runtime.block_on(fill(network, hub, event_count..size, attributes))
         })?;
-        held = size;
-        measured
-            .push(story.step("Restart it and search", || restart_and_search(runtime, network, hub, &client, held))?);
+        event_count = size;
+
+        let results =
+            story.step("Restart it and search", || restart_and_search(runtime, network, hub, &client, event_count))?;
+        measured.push(results);
     }
     Ok(measured)
 }
@@ -150,10 +154,12 @@ fn restart_and_search(
     let signalled = Instant::now();
     network.stop(hub)?;
     let stop_s = signalled.elapsed().as_secs_f64();
+
     let began = Instant::now();
     network.restart(hub)?;
     runtime.block_on(client.post(EVENTS, newer(0, held).to_string()))?;
     let start_s = began.elapsed().as_secs_f64();
+
     let searches = SEARCHES.iter().map(|search| runtime.block_on(time(client, search, held)));
     let searches = searches.collect::<Result<_>>()?;
     let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
@@ -168,6 +174,7 @@ async fn time(client: &Client, search: &SearchBenchCase, held: usize) -> Result<
         let began = Instant::now();
         let response = client.post(search.target, body).await?;
         samples.push(began.elapsed());
+
         let response: Value = serde_json::from_slice(&response)?;
         let lists = [&response, &response["response"], &response["response"]["Attribute"]];
         let found = lists.into_iter().find_map(Value::as_array).map(Vec::len);

@@ -40,15 +40,20 @@ const OFFER_CPU_S_MAX: f64 = 120.0;
 const OFFER_MIB_MAX: f64 = 128.0;
 const QUERY_MS_MAX: f64 = 5_000.0;
 
+/// Builds the table: a header, then the rows of each benchmark that ran.
 pub(super) fn rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
+
+    // Searching.
     if let [small, large] = figures.reads.as_slice() {
         rows.extend(reads(small, large));
     }
     rows.extend(figures.console.iter().flat_map(console));
-    rows.extend(figures.words.iter().map(|it| {
-        beside("publishing events with words", it.with_words_per_s, "/s", it.without_words_per_s, "without words")
+    rows.extend(figures.words.iter().map(|rates| {
+        beside("publishing events with words", rates.with_words_per_s, "/s", rates.without_words_per_s, "without words")
     }));
+
+    // Publishing and exporting.
     rows.extend(figures.transfer.iter().flat_map(transfer));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq));
@@ -58,12 +63,15 @@ pub(super) fn rows(figures: &BenchmarkResults) -> Vec<Row> {
     rows.extend(figures.large.iter().map(large));
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
+
+    // Features that involve several hubs.
     rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
     rows.extend(figures.alerts.iter().flat_map(alert_phases));
     rows.extend(figures.attachments.iter().flat_map(attachment));
     rows.extend(figures.bridge.iter().flat_map(bridge));
     rows.extend(figures.history.iter().flat_map(history));
     rows.extend(figures.matching.iter().flat_map(private_matching));
+
     rows.extend(figures.postgres.iter().flat_map(postgres));
     rows.extend(figures.year.iter().flat_map(year));
     rows
@@ -79,13 +87,17 @@ fn alone(what: &str, figure: f64, unit: &str, note: &str) -> Row {
     vec![what.to_owned(), amount(figure, unit), String::new(), note.to_owned()]
 }
 
+fn heading_row(heading: String) -> Row {
+    vec![heading, String::new(), String::new(), String::new()]
+}
+
 fn amount(figure: f64, unit: &str) -> String {
     let decimals = usize::from(figure < 100.0);
     format!("{figure:.decimals$}{unit}")
 }
 
 fn year(measured: &YearBenchResults) -> Vec<Row> {
-    let mut rows = vec![vec![measured.stage.clone(), String::new(), String::new(), String::new()]];
+    let mut rows = vec![heading_row(measured.stage.clone())];
     for figure in &measured.figures {
         let name = format!("  {}", figure.name);
         rows.push(match figure.reference {
@@ -163,7 +175,7 @@ fn private_matching(measured: &MatchingBenchResults) -> [Row; 3] {
 fn alert_phases(measured: &AlertBenchResults) -> Vec<Row> {
     let phase = |when: String, phase: &AlertLatencies| {
         let heading = format!("{} alerts to {} hubs, {when}:", phase.samples, alerts::HUBS - 1);
-        let mut rows = vec![vec![heading, String::new(), String::new(), String::new()]];
+        let mut rows = vec![heading_row(heading)];
         for (what, figures) in [("webhook", phase.webhook_ms), ("console", phase.console_ms)] {
             for ((name, figure), limit) in ["median", "p99"].iter().zip(figures).zip(phase.stored_ms) {
                 rows.push(beside(&format!("  last {what}, {name}"), figure, " ms", limit, "to store an urgent event"));
@@ -179,7 +191,7 @@ fn alert_phases(measured: &AlertBenchResults) -> Vec<Row> {
 
 fn reads(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
     let at_small = format!("at {}", small.events);
-    let heading = vec![format!("holding {} events:", large.events), String::new(), String::new(), String::new()];
+    let heading = heading_row(format!("holding {} events:", large.events));
     let searches = large.searches.iter().zip(&small.searches).map(|(large, small)| {
         let note = format!("{at_small}; cold {}", amount(large.first_ms, " ms"));
         beside(&format!("  {}", large.name), large.median_ms, " ms", small.median_ms, &note)
@@ -214,33 +226,34 @@ fn postgres(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec
     rows
 }
 
+/// A row for each analysis request and each page, compared with its limit, then rows for the first count and
+/// memory.
 fn console(measured: &ConsoleBenchResults) -> Vec<Row> {
     let mut rows = Vec::new();
     for (what, timings) in [("analysis", &measured.analysis), ("console", &measured.pages)] {
-        rows.push(vec![
-            format!("{what}, holding {} events:", measured.events),
-            String::new(),
-            String::new(),
-            String::new(),
-        ]);
-        rows.extend(timings.iter().flat_map(|timing| {
+        rows.push(heading_row(format!("{what}, holding {} events:", measured.events)));
+        for timing in timings {
             let note = format!("limit; slowest {}", amount(timing.slowest_ms, " ms"));
-            let row = beside(&format!("  {}", timing.name), timing.median_ms, " ms", timing.limit_ms, &note);
-            let unranked = format!("unranked; limit {RANKED_FACTOR_MAX} times");
-            let ranked = timing.ranked_ms.map(|ms| beside("    ranked", ms, " ms", timing.median_ms, &unranked));
-            std::iter::once(row).chain(ranked)
-        }));
+            rows.push(beside(&format!("  {}", timing.name), timing.median_ms, " ms", timing.limit_ms, &note));
+
+            if let Some(ranked_ms) = timing.ranked_ms {
+                let unranked = format!("unranked; limit {RANKED_FACTOR_MAX} times");
+                rows.push(beside("    ranked", ranked_ms, " ms", timing.median_ms, &unranked));
+            }
+        }
     }
+
     rows.push(alone("  first count", measured.first_count_s, " s", "after a start or a change of policy"));
-    rows.extend(measured.resident_mib.map(|mib| alone("  memory", mib as f64, " MiB", "resident at the end")));
-    rows.extend(
-        measured
-            .catalogue_mib
-            .map(|mib| beside("  memory that the catalogues add", mib as f64, " MiB", CATALOGUE_MIB_MAX, "limit")),
-    );
+    if let Some(mib) = measured.resident_mib {
+        rows.push(alone("  memory", mib as f64, " MiB", "resident at the end"));
+    }
+    if let Some(mib) = measured.catalogue_mib {
+        rows.push(beside("  memory that the catalogues add", mib as f64, " MiB", CATALOGUE_MIB_MAX, "limit"));
+    }
     rows
 }
 
+/// The delivery rate compared with mosquitto's, then what one event costs the publisher and a recipient.
 fn transfer(measured: &DeliveryBenchResults) -> Vec<Row> {
     let what = format!("{} events, stored at two hubs", measured.events);
     let event = measured.bytes_per_event as f64;
@@ -248,6 +261,7 @@ fn transfer(measured: &DeliveryBenchResults) -> Vec<Row> {
         Some(peer) => beside(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
         None => alone(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
     }];
+
     for (side, hub) in ["publisher", "recipient"].into_iter().enumerate() {
         let bytes = |what: &str, bytes: [f64; 2]| beside(what, bytes[side], " B", event, "the event");
         rows.extend([
@@ -256,6 +270,7 @@ fn transfer(measured: &DeliveryBenchResults) -> Vec<Row> {
             alone("    lookups and scans", measured.reads[side], "", "per event"),
         ]);
         rows.extend(measured.allocations[side].map(|count| alone("    allocations", count, "", "per event")));
+
         rows.extend([
             bytes("    bytes written", measured.bytes_written),
             bytes("    JSON parsed", measured.parsed_bytes),

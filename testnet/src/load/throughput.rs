@@ -40,24 +40,28 @@ pub(crate) fn measure(
     count: usize,
 ) -> Result<Throughput> {
     network.stop(away)?;
-    let published = publish(runtime, network, publisher, count)?;
+    let publish_time = publish(runtime, network, publisher, count)?;
     network.restart(away)?;
     let site = network.hub(away).site;
+
     // Start timing at the first object, to exclude start-up and connection time.
     let received = || figures::objects_received(site);
-    let (first, began) = eventually("the first objects", DEADLINE, || {
-        Ok(received()?.filter(|received| *received > 0).map(|received| (received, Instant::now())))
+    let (first_count, began) = eventually("the first objects", DEADLINE, || match received()? {
+        Some(objects) if objects > 0 => Ok(Some((objects, Instant::now()))),
+        _ => Ok(None),
     })?;
-    let all = eventually("all objects", DEADLINE, || match received()? {
+
+    let final_count = eventually("all objects", DEADLINE, || match received()? {
         Some(received) if received >= count as u64 => Ok(Some(received)),
         Some(received) => bail!("{received} of {count} objects came"),
         None => Ok(None),
     })?;
     let seconds = began.elapsed().as_secs_f64();
+
     Ok(Throughput {
         objects: count,
-        published_per_s: count as f64 / published.as_secs_f64(),
-        received_per_s: (all - first) as f64 / seconds,
+        published_per_s: count as f64 / publish_time.as_secs_f64(),
+        received_per_s: (final_count - first_count) as f64 / seconds,
         resident_mib: network.pid(away).and_then(figures::resident_mib).unwrap_or(0),
     })
 }

@@ -50,6 +50,7 @@ pub(crate) struct DeliveryBenchResults {
     pub(crate) allocations: [Option<f64>; 2],
 }
 
+/// Delivers `count` events to all hubs, and measures the rate and each event's cost at `publisher` and `recipient`.
 /// The hubs must not have received anything since their start.
 pub(super) fn measure(
     runtime: &Runtime,
@@ -60,6 +61,7 @@ pub(super) fn measure(
 ) -> Result<DeliveryBenchResults> {
     let messages: Vec<String> = (0..count).map(|n| events::event(n, KILOBYTE_ATTRIBUTES, None)).collect();
     let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
+
     let pair = [publisher, recipient];
     let (disk_before, envelopes_before) = sizes(network, pair)?;
     let counters_before = counters(network, pair)?;
@@ -76,10 +78,13 @@ pub(super) fn measure(
 
     let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
     let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
-    let counted = counters(network, pair)?;
+    let counters_after = counters(network, pair)?;
     let [rows_written, bytes_written, reads, parsed_bytes] =
-        std::array::from_fn(|n| per_event(counters_before[n], counted[n]));
+        std::array::from_fn(|n| per_event(counters_before[n], counters_after[n]));
+
+    // Last, because it restarts the hubs, which resets their counters.
     let (disk, envelopes) = sizes(network, pair)?;
+
     Ok(DeliveryBenchResults {
         events: count,
         bytes_per_event: messages.iter().map(String::len).sum::<usize>() / count.max(1),

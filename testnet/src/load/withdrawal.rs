@@ -27,26 +27,29 @@ pub(crate) struct WithdrawalBenchResults {
     pub(super) stored_p99_ms: f64,
 }
 
-/// The first hub publishes and withdraws.
+/// Publishes and withdraws `count` objects at the first hub, and times how long each takes to reach all others.
 pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<WithdrawalBenchResults> {
     let mut others = try_join_all(network.hubs().skip(1).map(|hub| ControlConnection::connect(hub.site))).await?;
     let mut owner = ControlConnection::connect(network.hub(0).site).await?;
+
     let mut stored = Vec::new();
     let mut hidden = Vec::new();
     for n in 0..count {
         let (uuid, event) = fixture::small(&format!("withdrawn {n}"));
         let target = format!("/v1/objects/{uuid}");
+
         let began = Instant::now();
         owner.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?).await?;
         try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, true))).await?;
         stored.push(began.elapsed());
 
-        let order = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
+        let withdrawal = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
         let began = Instant::now();
-        owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&order)?).await?;
+        owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&withdrawal)?).await?;
         try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, false))).await?;
         hidden.push(began.elapsed());
     }
+
     Ok(WithdrawalBenchResults {
         samples: count,
         hidden_p50_ms: percentile(&mut hidden, 50)?,

@@ -17,6 +17,7 @@ use sha2::{Digest, Sha256};
 use super::MockMispServer;
 use crate::fixture::uuid_of;
 
+/// The routes of MISP that a hub or a neighbouring server calls, all behind the check of the API key.
 pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
     Router::new()
         .route("/servers/getVersion", get(version))
@@ -150,9 +151,9 @@ async fn delete(State(misp): State<Arc<MockMispServer>>, Path(event): Path<Strin
     }
 }
 
-async fn sightings(State(misp): State<Arc<MockMispServer>>, Json(asked): Json<Value>) -> Json<Value> {
+async fn sightings(State(misp): State<Arc<MockMispServer>>, Json(query): Json<Value>) -> Json<Value> {
     let shelf = misp.shelf();
-    let events = asked["uuid"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let events = query["uuid"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let found = events.flat_map(|event| shelf.sightings(event)).map(|sighting| json!({ "Sighting": sighting }));
     Json(json!({ "response": found.collect::<Vec<_>>() }))
 }

@@ -66,6 +66,8 @@ impl MockMispServers {
 }
 
 impl MockMispServer {
+    /// Starts a mock server with TLS on a free loopback port. Writes its certificate and the hub's API key to
+    /// `directory`.
     fn start(runtime: &Runtime, directory: &Path, name: &str) -> Result<Arc<Self>> {
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         let file = |end: &str| directory.join(format!("misp-{name}.{end}"));
@@ -79,6 +81,7 @@ impl MockMispServer {
             ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
         let key = PrivateKeyDer::try_from(signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
         let tls = tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key)?;
+
         let socket = TcpListener::bind("127.0.0.1:0")?;
         socket.set_nonblocking(true)?;
         let misp = Arc::new(Self {
@@ -90,13 +93,12 @@ impl MockMispServer {
             shelf: Mutex::new(MockMispStore::new(name)),
             calls: Mutex::default(),
         });
+
         // The listener registers with the runtime that it is made in.
         let _inside = runtime.enter();
         let server = axum_server::from_tcp_rustls(socket, RustlsConfig::from_config(tls.into()))?;
-        runtime.spawn(
-            server
-                .serve(answers::routes(misp.clone()).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).into_make_service()),
-        );
+        let routes = answers::routes(misp.clone()).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        runtime.spawn(server.serve(routes.into_make_service()));
         Ok(misp)
     }
 

@@ -62,34 +62,51 @@ pub(super) async fn keep_up(own: Arc<MockMispServer>, remote: MispSyncPeer) {
     }
 }
 
+/// Pulls newer events and all sightings, unless the remote index still has the tag `etag`.
 pub(super) async fn pull(own: &MockMispServer, remote: &MispSyncPeer, etag: &mut String) -> Result<()> {
     let answer = remote.call(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
     if answer.status() == StatusCode::NOT_MODIFIED {
         return Ok(());
     }
-    let listed = answer.headers().get("ETag").and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
+
+    let new_etag = answer.headers().get("ETag").and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
     for line in answer.json::<Vec<Value>>().await? {
         let uuid = line["uuid"].as_str().unwrap_or_default();
         if own.shelf().wants(uuid, saved(&line)) {
-            let path = format!("events/view/{uuid}/{PULLED}");
-            let mut document: Value =
-                remote.call(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
-            let event = document["Event"].take();
-            let event = if remote.is_hub { Some(event) } else { for_other_organisations(event) };
-            if let Some(event) = event.and_then(misp::pulled) {
-                // MISP logs the reason, and goes on.
-                let _ = own.shelf().save_foreign(event);
-            }
+            pull_event(own, remote, uuid).await?;
         }
         if line["sighting_timestamp"] != "0" && own.event(uuid).is_some() {
-            let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [uuid] });
-            let seen = remote.call(Method::POST, "sightings/restSearch/event", "", Some(asked)).await?;
-            let mut seen: Value = seen.json().await?;
-            let seen = seen["response"].as_array_mut().into_iter().flatten().map(|line| line["Sighting"].take());
-            seen.for_each(|sighting| _ = own.shelf().see(uuid, sighting));
+            pull_sightings(own, remote, uuid).await?;
         }
     }
-    *etag = listed;
+
+    *etag = new_etag;
+    Ok(())
+}
+
+async fn pull_event(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
+    let path = format!("events/view/{uuid}/{PULLED}");
+    let mut document: Value = remote.call(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
+
+    let event = document["Event"].take();
+    let visible = if remote.is_hub { Some(event) } else { for_other_organisations(event) };
+    if let Some(event) = visible.and_then(misp::pulled) {
+        // MISP logs the reason, and goes on.
+        let _ = own.shelf().save_foreign(event);
+    }
+    Ok(())
+}
+
+async fn pull_sightings(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
+    let query = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [uuid] });
+    let response = remote.call(Method::POST, "sightings/restSearch/event", "", Some(query)).await?;
+    let mut document: Value = response.json().await?;
+
+    if let Some(lines) = document["response"].as_array_mut() {
+        for line in lines {
+            own.shelf().see(uuid, line["Sighting"].take());
+        }
+    }
     Ok(())
 }
 
@@ -99,6 +116,7 @@ pub(super) async fn push(own: &MockMispServer, remote: &MispSyncPeer) -> Result<
     let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
     let wanted = remote.call(Method::POST, "events/filterEventIdsForPush", "", Some(offers)).await?;
     let wanted: Vec<Value> = wanted.json().await?;
+
     for mut event in events.into_iter().filter(|event| wanted.contains(&event["uuid"])) {
         if event.get("EventReport").is_some() && !takes_reports(remote).await? {
             event["EventReport"] = json!([]);

@@ -66,31 +66,39 @@ impl SentDemoAlerts {
     /// Sends, acknowledges and clears what belongs to a day. The last alert of the month refers to `related`.
     pub(super) fn on_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
         let hubs = network.hubs().count();
-        for (planned, id) in self.0.iter().filter(|(planned, _)| planned.day < OPEN_FROM && planned.day + 3 == day) {
-            network
-                .hub(planned.hub % hubs)
-                .run(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
+
+        for (planned, id) in &self.0 {
+            if planned.day < OPEN_FROM && planned.day + 3 == day {
+                let sender = network.hub(planned.hub % hubs);
+                sender.run(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
+            }
         }
+
         for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
             let related = if number + 1 == PLAN.len() { related } else { &[] };
             let id = send(&network.hub(planned.hub % hubs), planned, related)?;
+
             // Leave the last day's alerts unacknowledged at the first hub, whose console the demo shows.
-            for n in (usize::from(day == LAST_DAY)..hubs).filter(|n| *n != planned.hub % hubs) {
+            let first_hub = if day == LAST_DAY { 1 } else { 0 };
+            for n in (first_hub..hubs).filter(|n| *n != planned.hub % hubs) {
                 network.wait(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
                     hub.run(&["alert", "ack", &id], &[0]).map(Some)
                 })?;
             }
+
             if day == LAST_DAY && planned.position.is_some() {
                 attach_recording(&network.hub(planned.hub % hubs), &network.hub(0).site.country, &id)?;
             }
             self.0.push((planned, id));
         }
-        if let Some((_, id)) =
-            self.0.iter().find(|(planned, _)| day == LAST_DAY && planned.day == OPEN_FROM && hubs > 1)
+
+        // The month ends with an unanswered question about the oldest open alert.
+        if day == LAST_DAY
+            && hubs > 1
+            && let Some((_, id)) = self.0.iter().find(|(planned, _)| planned.day == OPEN_FROM)
         {
-            network
-                .hub(1)
-                .run(&["alert", "ask", id, "--text", "Which firmware versions did the scans look for?"], &[0])?;
+            let question = "Which firmware versions did the scans look for?";
+            network.hub(1).run(&["alert", "ask", id, "--text", question], &[0])?;
         }
         Ok(())
     }

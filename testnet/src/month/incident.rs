@@ -32,23 +32,23 @@ pub(super) fn publish(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> R
         ("sha256", "Payload delivery", WEB_SHELL, "The web shell, stored as healthcheck.cgi"),
         ("vulnerability", "External analysis", CVE, "Used for the first access"),
     ];
-    let documents = [
-        (1, invented::advisory("VPN Gateway", "Authentication bypass", 77, author.now)),
-        (2, event(author, hub(2), "three grid operators breached through their VPN gateways", &web_shell).to_string()),
-        (
-            1,
-            event(author, hub(1), "a transmission operator's gateway calls a known server", &web_shell[..2])
-                .to_string(),
-        ),
-    ];
+
+    let advisory = invented::advisory("VPN Gateway", "Authentication bypass", 77, author.now);
+    let breach = event(author, hub(2), "three grid operators breached through their VPN gateways", &web_shell);
+    let callback = event(author, hub(1), "a transmission operator's gateway calls a known server", &web_shell[..2]);
+    let documents = [(1, advisory), (2, breach.to_string()), (1, callback.to_string())];
+
     let mut related = Vec::new();
     for (n, document) in documents {
         let published = hub(n).publish(&write(hub(n), "incident.json", &document)?, &[])?;
         related.push(published.objects.first().context("nothing was published")?.uuid.clone());
     }
-    let seen = json!({ "feed.name": "Sinkhole", "tlp": "GREEN", "classification.type": "infected-system", "malware.name": "coldspark",
+
+    // A sinkhole shows that one of the constituents is infected too.
+    let infection = json!({ "feed.name": "Sinkhole", "tlp": "GREEN", "classification.type": "infected-system", "malware.name": "coldspark",
         "source.ip": VICTIM, "destination.ip": COMMAND_SERVER, "time.source": invented::time(author.now - 3_600) });
-    hub(0).publish(&write(hub(0), "Sinkhole.ndjson", &format!("{seen}\n"))?, &[])?;
+    hub(0).publish(&write(hub(0), "Sinkhole.ndjson", &format!("{infection}\n"))?, &[])?;
+
     hubs.iter().try_for_each(|hub| prepare(hub, author.now))?;
     Ok(related)
 }

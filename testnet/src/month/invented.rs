@@ -93,25 +93,30 @@ impl DemoDataGenerator<'_> {
         tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
         tags.push(format!("misp-galaxy:malpedia=\"{}\"", campaign.name));
         tags.push(format!("misp-galaxy:mitre-attack-pattern=\"{}\"", self.random.pick(&campaign.techniques)));
-        tags.extend(self.random.chance(850).then(|| format!("misp-galaxy:sector=\"{}\"", campaign.sector)));
+        if self.random.chance(850) {
+            tags.push(format!("misp-galaxy:sector=\"{}\"", campaign.sector));
+        }
+
         let creator = format!("{} {country}", campaign.reporter);
         let first_seen = self.hours_ago();
-        let attributes = (0..self.random.within(3..12)).map(|_| {
+
+        // Keyed by value, so that a value that is drawn twice appears once.
+        let mut attributes: BTreeMap<String, Value> = BTreeMap::new();
+        for _ in 0..self.random.within(3..12) {
             let (kind, category, value) = match self.random.below(4) {
                 0 => ("domain", "Network activity", self.domain(campaign)),
                 1 => ("ip-dst", "Network activity", self.address(campaign)),
-                2 => (
-                    "url",
-                    "Network activity",
-                    format!("https://{}/{}", self.domain(campaign), self.random.pick(&HOSTS)),
-                ),
+                2 => {
+                    let url = format!("https://{}/{}", self.domain(campaign), self.random.pick(&HOSTS));
+                    ("url", "Network activity", url)
+                }
                 _ => ("sha256", "Payload delivery", HEXLOWER.encode(&self.random.bytes32())),
             };
             let attribute =
                 json!({ "type": kind, "category": category, "value": value, "to_ids": true, "first_seen": first_seen });
-            (value, attribute)
-        });
-        let attributes: BTreeMap<String, Value> = attributes.collect();
+            attributes.insert(value, attribute);
+        }
+
         json!({ "Event": {
             "uuid": self.uuid(), "info": format!("{}: {}", campaign.name, self.random.pick(&campaign.titles)),
             "timestamp": self.now.to_string(), "date": &time(self.now)[..10], "published": true, "threat_level_id": "2", "analysis": "1",
@@ -150,6 +155,7 @@ impl DemoDataGenerator<'_> {
             common.as_object().into_iter().flatten().for_each(|(key, value)| fields[key] = value.clone());
             fields
         };
+
         let malware = object("malware", json!({ "name": campaign.name, "is_family": true }));
         let indicator = object(
             "indicator",
@@ -160,6 +166,7 @@ impl DemoDataGenerator<'_> {
             "report",
             json!({ "name": name, "published": now, "object_refs": [malware["id"], indicator["id"]] }),
         );
+
         json!({ "type": "bundle", "id": format!("bundle--{}", self.uuid()), "objects": [report, malware, indicator] })
     }
 

@@ -36,22 +36,28 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
     let sensors = hubs.iter().map(|hub| Client::with(hub, "sensors", "--kind organisation --publishes"));
     let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
     let mut random = SeededRandom::new(SEED);
-    let mut history = alerts::SentDemoAlerts::default();
+    let mut sent_alerts = alerts::SentDemoAlerts::default();
+
     for day in 1..=DAYS {
         clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;
+
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
             let mut author = DemoDataGenerator { random: &mut random, country: &hub.site.name, day, now };
             work(hub, n, &mut author, group)?;
-            let seen: Vec<String> = (0..2).map(|_| author.known_domain()).collect();
+            let sighted: Vec<String> = (0..2).map(|_| author.known_domain()).collect();
             // The hub refuses a sighting of a value that nobody has reported yet.
-            let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": seen }).to_string()));
+            let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": sighted }).to_string()));
         }
+
+        // The month ends with an incident, to which the last alert refers.
         let mut author = DemoDataGenerator { random: &mut random, country: "", day, now };
         let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
         network.wait_until_equal()?;
-        history.on_day(day, network, &related)?;
+        sent_alerts.on_day(day, network, &related)?;
     }
+
+    // Leave every hub with something in its queues.
     for hub in &hubs {
         let mut author =
             DemoDataGenerator { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
@@ -62,17 +68,19 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
     network.wait_until_equal()
 }
 
-/// One day at one hub. Weekends are quiet.
+/// Publishes one day's documents at hub number `n`. Weekends are quiet.
 fn work(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str) -> Result<()> {
     // 1 January 1970 was a Thursday.
     let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
     let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
+
     let events =
         (0..author.random.within(most / 2..most + 1)).map(|n| author.event(if n == 2 { "clear" } else { "green" }));
     let events: Vec<Value> = events.collect();
     if !events.is_empty() {
         hub.publish(&write(hub, "events.json", &json!(events).to_string())?, &[])?;
     }
+
     let turn = author.day + n as u64 * 2;
     if !is_weekend && turn.is_multiple_of(2) {
         hub.publish(&write(hub, "events.json", &author.event("amber").to_string())?, &["--group", group])?;
@@ -81,7 +89,11 @@ fn work(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str
         let (ending, document) = author.other_document(turn);
         hub.publish(&write(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
     }
-    if let Some(mistake) = events.first().filter(|_| turn % 13 == 12) {
+
+    // Every thirteenth day, the hub withdraws an event.
+    if turn % 13 == 12
+        && let Some(mistake) = events.first()
+    {
         let uuid = mistake["Event"]["uuid"].as_str().context("an event has no UUID")?;
         hub.run(&["withdraw", uuid, "--class", "error", "--reason", "lists a sinkhole as a command server"], &[0])?;
     }

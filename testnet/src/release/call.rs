@@ -21,34 +21,32 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(90);
 /// More questions than one command of a key holder asks.
 const CONFIRMATIONS: usize = 8;
 
-/// Runs one call, and returns the facts extracted from its response.
+/// Runs one line of a transcript, and returns the facts extracted from its response.
+///
+/// The line has the form `CALL => PINNED...`. Pinned fields are recorded with their values, others with their
+/// types.
 pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
-    let line = line.trim_start_matches(EVENTUALLY);
-    let substitute = |line: String, (name, value): (&String, &String)| line.replace(&format!("{{{name}}}"), value);
-    let line = workspace.frozen.variables.iter().fold(line.to_owned(), substitute);
-    let line = line.replace("{https}", &format!("https://127.0.0.1:{}", workspace.site.national_port));
+    let line = expand_variables(workspace, line.trim_start_matches(EVENTUALLY));
     let (call, pinned) = line.split_once(" => ").unwrap_or((&line, ""));
     let words: Vec<&str> = call.split_whitespace().collect();
     let pinned: Vec<&str> = pinned.split_whitespace().collect();
-    let nothing = |()| Facts::new();
+
+    let no_facts = |()| Facts::new();
     match words.as_slice() {
-        ["start"] => workspace.start(false).map(nothing),
-        ["start", "signing"] => workspace.start(true).map(nothing),
-        ["stop"] => workspace.stop().map(nothing),
+        // Controlling the hub and the mock servers around it.
+        ["start"] => workspace.start(false).map(no_facts),
+        ["start", "signing"] => workspace.start(true).map(no_facts),
+        ["stop"] => workspace.stop().map(no_facts),
         ["configure", file] => {
-            workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(nothing)
+            workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(no_facts)
         }
-        ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(nothing),
+        ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(no_facts),
         ["lake", directory] => lake::facts(&workspace.root.join(directory), &pinned),
         ["seen", target] => Ok(facts::of_json(&workspace.partners()?.seen(target), &pinned)),
-        ["misp-publish", file] => workspace.partners()?.publish_at_misp(&workspace.root.join(file)).map(nothing),
-        ["signin", account] => {
-            let mut command = workspace.command("cresset");
-            command.args(["--json", "console", "link", account, "--config"]).arg(workspace.site.config());
-            let link: Value = serde_json::from_slice(&run_program(&mut command, &[0])?.stdout)?;
-            workspace.session = Some(Session::open(link["url"].as_str().context("no link")?)?);
-            Ok(Facts::new())
-        }
+        ["misp-publish", file] => workspace.partners()?.publish_at_misp(&workspace.root.join(file)).map(no_facts),
+
+        // Querying the hub's interfaces.
+        ["signin", account] => sign_in(workspace, account).map(no_facts),
         ["console", method, path, form @ ..] => {
             let session = workspace.session.as_ref().context("`signin` must come first")?;
             Ok(session.call(&format!("{method} {path}"), &form.join(" "))?.facts(&pinned))
@@ -63,47 +61,84 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             Ok(facts::of_metrics(&response.body))
         }
         ["metrics", file] => Ok(facts::of_metrics(&std::fs::read_to_string(workspace.root.join(file))?)),
-        ["route", path] => {
-            // No route accepts TRACE, so it has no effect and the response lists the allowed methods.
-            let response = exchange(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
-            let allowed = response.header("allow").unwrap_or_default();
-            Ok(allowed.split_terminator(',').map(|method| format!("allows {method}")).collect())
-        }
+        ["route", path] => list_allowed_methods(workspace, path),
         ["control", method, path] => {
             let stream = UnixStream::connect(workspace.site.socket())?;
             Ok(exchange(stream, &format!("{method} {path}"), "", "")?.facts(&pinned))
         }
         ["https", key, method, path, body @ ..] => {
-            let request = format!("{method} {path}");
-            let body = match body.first().and_then(|word| word.strip_prefix('@')) {
-                Some(file) => std::fs::read_to_string(workspace.root.join(file))?,
-                None => body.join(" "),
-            };
-            let response = https(&workspace.site, workspace.frozen.time, key, &request, &body)?;
-            if response.status >= 400 {
-                eprintln!("{request}: {} {}", response.status, response.body);
-            }
-            Ok(response.facts(&pinned))
+            call_https(workspace, key, &format!("{method} {path}"), body, &pinned)
         }
+
+        // Running programs and changing files.
         [program @ ("cresset" | "cresset-pki" | "cresset-audit"), arguments @ ..] => {
-            let mut command = workspace.command(program);
-            command.args(arguments).arg("--json");
-            if *program == "cresset" && !arguments.contains(&"--config") {
-                command.arg("--config").arg(workspace.site.config());
-            }
-            facts_of_command(&mut command, call, &pinned)
+            facts_of_command(&mut build_json_command(workspace, program, arguments), call, &pinned)
         }
         ["in", directory, "cresset-pki", arguments @ ..] => {
-            let (answers, mut person) = std::io::pipe()?;
-            person.write_all("yes\n".repeat(CONFIRMATIONS).as_bytes())?;
-            drop(person);
-
-            let mut command = workspace.command("cresset-pki");
-            command.args(arguments).arg("--json").current_dir(workspace.root.join(directory)).stdin(answers);
-            facts_of_command(&mut command, call, &pinned)
+            facts_of_command(&mut build_confirmed_command(workspace, directory, arguments)?, call, &pinned)
         }
-        other => files::change(&workspace.root, other).map(nothing),
+        other => files::change(&workspace.root, other).map(no_facts),
     }
+}
+
+/// Replaces each `{name}` with the release's variable, and `{https}` with the hub's URL.
+fn expand_variables(workspace: &Workspace, line: &str) -> String {
+    let mut expanded = line.to_owned();
+    for (name, value) in &workspace.frozen.variables {
+        expanded = expanded.replace(&format!("{{{name}}}"), value);
+    }
+    expanded.replace("{https}", &format!("https://127.0.0.1:{}", workspace.site.national_port))
+}
+
+/// Opens the session that later `console` calls use.
+fn sign_in(workspace: &mut Workspace, account: &str) -> Result<()> {
+    let mut command = workspace.command("cresset");
+    command.args(["--json", "console", "link", account, "--config"]).arg(workspace.site.config());
+    let link: Value = serde_json::from_slice(&run_program(&mut command, &[0])?.stdout)?;
+
+    workspace.session = Some(Session::open(link["url"].as_str().context("no link")?)?);
+    Ok(())
+}
+
+fn list_allowed_methods(workspace: &Workspace, path: &str) -> Result<Facts> {
+    // No route accepts TRACE, so it has no effect and the response lists the allowed methods.
+    let response = exchange(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
+    let allowed = response.header("allow").unwrap_or_default();
+    Ok(allowed.split_terminator(',').map(|method| format!("allows {method}")).collect())
+}
+
+/// Calls the HTTPS API. A body of `@FILE` is read from that file.
+fn call_https(workspace: &Workspace, key: &str, request: &str, body: &[&str], pinned: &[&str]) -> Result<Facts> {
+    let body = match body.first().and_then(|word| word.strip_prefix('@')) {
+        Some(file) => std::fs::read_to_string(workspace.root.join(file))?,
+        None => body.join(" "),
+    };
+
+    let response = https(&workspace.site, workspace.frozen.time, key, request, &body)?;
+    if response.status >= 400 {
+        eprintln!("{request}: {} {}", response.status, response.body);
+    }
+    Ok(response.facts(pinned))
+}
+
+fn build_json_command(workspace: &Workspace, program: &str, arguments: &[&str]) -> Command {
+    let mut command = workspace.command(program);
+    command.args(arguments).arg("--json");
+    if program == "cresset" && !arguments.contains(&"--config") {
+        command.arg("--config").arg(workspace.site.config());
+    }
+    command
+}
+
+/// A `cresset-pki` command in `directory` that gets "yes" for every question.
+fn build_confirmed_command(workspace: &Workspace, directory: &str, arguments: &[&str]) -> Result<Command> {
+    let (reader, mut writer) = std::io::pipe()?;
+    writer.write_all("yes\n".repeat(CONFIRMATIONS).as_bytes())?;
+    drop(writer);
+
+    let mut command = workspace.command("cresset-pki");
+    command.args(arguments).arg("--json").current_dir(workspace.root.join(directory)).stdin(reader);
+    Ok(command)
 }
 
 /// Runs a command, and returns its exit code and the fields of its JSON answer.

@@ -26,19 +26,25 @@ pub(super) fn of_text(text: &str, pinned: &[&str]) -> Facts {
     facts
 }
 
+/// Adds the facts about `value`, which is at `path`, and about everything in it. At and below a pinned path they
+/// are `exact`: they give values and array positions, and not only types.
 fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Facts) {
     let exact = exact || pinned.contains(&path);
+
     let fact = match value {
         Value::Object(fields) => {
-            return fields
-                .iter()
-                .for_each(|(name, field)| walk(field, &format!("{path}.{name}"), exact, pinned, facts));
+            for (name, field) in fields {
+                walk(field, &format!("{path}.{name}"), exact, pinned, facts);
+            }
+            return;
         }
         Value::Array(items) => {
             for (position, item) in items.iter().enumerate() {
                 let path = if exact { format!("{path}[{position}]") } else { format!("{path}[]") };
                 walk(item, &path, exact, pinned, facts);
             }
+
+            // The pin `PATH#` asks for the length of the array.
             if pinned.iter().any(|pin| pin.strip_suffix('#') == Some(path)) {
                 facts.insert(format!("{path}# = {}", items.len()));
             }
@@ -50,6 +56,7 @@ fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Fac
         Value::Number(_) => format!("{path} number"),
         Value::String(_) => format!("{path} string"),
     };
+
     facts.insert(fact.trim_start().to_owned());
 }
 
@@ -66,6 +73,8 @@ pub(super) fn subcommands(help: &str) -> Vec<&str> {
 pub(super) fn of_help(command: &str, help: &str) -> Facts {
     let mut facts = Facts::from([command.to_owned()]);
     facts.extend((1..=entries(help, "Arguments:").count()).map(|position| format!("{command} argument {position}")));
+
+    // Allowed values belong to the option that was named last.
     let mut option = "";
     for line in help.lines() {
         let text = line.trim_start();
@@ -77,6 +86,7 @@ pub(super) fn of_help(command: &str, help: &str) -> Facts {
                 option = flag;
             }
         }
+
         // Values are listed in one line, or one a line with their descriptions.
         let inline = text.split_once("[possible values: ").and_then(|(_, rest)| rest.split(']').next());
         let listed = text.strip_prefix("- ").and_then(|rest| rest.split(':').next());
@@ -104,7 +114,9 @@ pub(super) fn of_metrics(page: &str) -> Facts {
     for line in page.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
             facts.insert(declared.to_owned());
-        } else if let Some((name, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) {
+        } else if !line.starts_with('#')
+            && let Some((name, labels)) = line.split_once('{')
+        {
             let labels = labels.split(',').filter_map(|label| label.split_once('='));
             facts.extend(labels.map(|(label, _)| format!("{name} label {label}")));
         }

@@ -53,18 +53,22 @@ const ACCOUNTS: [(&str, &str); 8] = [
 const LEFT_OUT: [&str; 7] =
     ["hub.log", "LOG", "testnet.json", "cresset.toml", "token.conf", "ceremony-tokens.conf", "pin"];
 
-/// Writes the archive into the release's directory. `root` is the directory for the network.
+/// Runs a consortium through the `recipe` in the directory `root`, and packs its files into the archive of
+/// `release`.
 pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
+
     // Start one slot in the past, so that the run ends at the time-stamp authority's real time.
     let clock = ShiftedClock::create(scratch)?.for_all_programs();
     clock.set_to(clock.now()? - SLOT_SECONDS)?;
     let mut programs = programs.clone();
     programs.clock = Some(clock.clone());
+
     let story = StepReporter::new();
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let group = founded.group.context("the roster has no group")?;
+
     run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
     let inputs = root.join("inputs");
     copy_samples(&recipe.join("../../samples"), &inputs)?;
@@ -72,46 +76,35 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
     std::fs::copy(authority.root(), root.join("time-stamp-authority.pem"))?;
 
+    // A partner consortium gives the archive imports and transfer files.
     let mut west = Consortium::start_founded("west", founded.consortium.clone(), &programs, &topology)?;
     let partner_topology = consortium::lay_out(scratch, "north", &["FI", "SE"])?;
     let mut north = Consortium::start("north", &programs, &partner_topology)?;
     story.step("Connect a partner", || bridge::connect(&mut west, &mut north, root))?;
     topology.hubs[LUXEMBOURG].append_config("[matching]")?;
     west.reconfigure(LUXEMBOURG)?;
+
     let mut network = west.network;
     let variables = story.step("Publish and add accounts", || {
         publish(&mut network, &inputs, &group)?;
         add_accounts(&network.hub(AUSTRIA))
     })?;
+
+    // Austria's hub, which the transcripts call, gets its connectors with a restart.
     let site = &topology.hubs[AUSTRIA];
     network.stop(AUSTRIA)?;
     let partners = MockConnectorServers::connect(root, site, Some(authority))?;
     network.restart(AUSTRIA)?;
     network.wait_until_connected()?;
+
     let frozen = FrozenReleaseManifest { time: jiff::Timestamp::now().as_second(), variables };
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
     let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
     story.step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
+
     increments::export_next(&mut network, AUSTRIA, root, "watched")?;
-    let until = story.step("Export the bundles", || {
-        let published = network.hub(AUSTRIA).status()?.size;
-        clock.set_to(clock.now()? + SLOT_SECONDS)?;
-        network.wait(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
-        let until = clock.now()?.unsigned_abs();
-        let partner = root.join(bridge::PARTNER_ROSTER);
-        audit::wait_until_witnessed(
-            &programs,
-            &network,
-            &root.join("bundles"),
-            &founded.consortium,
-            until,
-            Some(&partner),
-        )?;
-        for hub in network.hubs() {
-            hub.export(&root.join(format!("bundles/{}.tar", hub.site.country.to_lowercase())))?;
-        }
-        Ok(until)
-    })?;
+    let until = story
+        .step("Export the bundles", || export_bundles(&programs, &mut network, &clock, root, &founded.consortium))?;
     increments::export_next(&mut network, AUSTRIA, root, "unwatched")?;
 
     ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
@@ -119,26 +112,50 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
     // Writes after the backup stay in the database's write-ahead log.
     network.hub(AUSTRIA).publish(&fixture::write_small(&inputs, "after-backup")?.1, &[])?;
+
     // What Estonia misses now, it must read with a later release.
     network.stop(ESTONIA)?;
     story
         .step("Go on after the backup", || history::run(&mut workspace, &sites, &recipe.join("after-backup.calls")))?;
     network.stop_all()?;
+
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
     founding::revoke(&programs, &topology, &founded.consortium, founding::newest_roster(&topology)?, "EE")?;
 
-    workspace
-        .frozen
-        .variables
-        .extend([("consortium".to_owned(), founded.consortium), ("until".to_owned(), until.to_string())]);
+    workspace.frozen.variables.insert("consortium".to_owned(), founded.consortium);
+    workspace.frozen.variables.insert("until".to_owned(), until.to_string());
     workspace.frozen.time = clock.now()?;
     std::fs::write(root.join(MANIFEST), serde_json::to_vec_pretty(&workspace.frozen)?)?;
+
+    // The dump is made from an unpacked copy, so the archive is packed twice: without and with the dump.
     let archive = release.join(ARCHIVE);
     pack(root, &archive)?;
     story.step("Move a copy of the hub to PostgreSQL, and dump it", || {
         dump(&programs, release, &scratch.join("copy"), &root.join(DUMP))
     })?;
     pack(root, &archive)
+}
+
+/// Ends the current slot, and exports all hubs' bundles once they confirm each other. Returns the time up to which they do.
+fn export_bundles(
+    programs: &Programs,
+    network: &mut Network<'_>,
+    clock: &ShiftedClock,
+    root: &Path,
+    consortium: &str,
+) -> Result<u64> {
+    let published = network.hub(AUSTRIA).status()?.size;
+    clock.set_to(clock.now()? + SLOT_SECONDS)?;
+    network.wait(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
+
+    let until = clock.now()?.unsigned_abs();
+    let partner = root.join(bridge::PARTNER_ROSTER);
+    audit::wait_until_witnessed(programs, network, &root.join("bundles"), consortium, until, Some(&partner))?;
+
+    for hub in network.hubs() {
+        hub.export(&root.join(format!("bundles/{}.tar", hub.site.country.to_lowercase())))?;
+    }
+    Ok(until)
 }
 
 /// Writes the samples of every format into `at/` and, changed, into `lu/`.
@@ -171,23 +188,31 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
     let austria = network.hub(AUSTRIA);
     let luxembourg = network.hub(LUXEMBOURG);
     let input = |name: &str| inputs.join(name).to_string_lossy().into_owned();
+
     austria.run(&["policy", "adopt", &input("national"), "--reason", "frozen"], &[0])?;
     for hub in [austria, luxembourg] {
         hub.run(&["contacts", "state", &input("contacts.toml")], &[0])?;
     }
+
+    // Austria's own objects: two versions of an event, one without a label, and one on hold.
     let addressing = ["--to", "EE", "--group", GROUP.name];
     austria.publish(&fixture::write_beacon(inputs, group)?, &addressing)?;
     austria.publish(&fixture::write_beacon_update(inputs, group)?, &addressing)?;
     austria.run(&["publish", &input("unlabelled.json")], &[0, 4])?;
     austria
         .run(&["publish", &fixture::write_small(inputs, "on-hold")?.1.to_string_lossy(), "--hold", "24h"], &[0, 3])?;
+
+    // Objects that Austria receives.
     std::fs::write(input("layers.json"), fixture::layers(group)?.to_string())?;
     luxembourg.publish(Path::new(&input("layers.json")), &["--to", "AT", "--group", GROUP.name])?;
     luxembourg.publish(&fixture::write_small(inputs, "received")?.1, &[])?;
     network.hub(ESTONIA).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
+
+    // Files that later calls publish.
     for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp", "imported"] {
         fixture::write_small(inputs, name)?;
     }
+
     network.wait_until_equal()?;
     let red = fixture::layer_value("red");
     network.wait(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.search(&red)? > 0).then_some(())))
@@ -205,6 +230,8 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
         }
     }
     hub.run(&["account", "disable", &variables["former-id"]], &[0])?;
+
+    // A draft, a constituent's contribution and a sighting.
     let mut draft = fixture::small("draft").1;
     draft["Event"]["published"] = json!(false);
     let now = jiff::Timestamp::now().as_second();
@@ -222,6 +249,7 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
 fn pack(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
     replace_in_settings(root, &path, ROOT_PLACEHOLDER)?;
+
     // Search for the scratch path, also in hexadecimal, which is how database dumps store bytes.
     let scratch = root.parent().unwrap_or(root).to_string_lossy();
     let spellings = [HEXLOWER.encode(scratch.as_bytes()), scratch.into_owned()];
@@ -235,6 +263,7 @@ fn pack(root: &Path, archive: &Path) -> Result<()> {
             ensure!(!has_path, "`{}` holds a path of this machine", file.display());
         }
     }
+
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cJf"]).arg(archive).arg(".");
     // The largest dictionary spans the whole archive, so each leaf and roster is stored once.

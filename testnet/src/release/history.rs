@@ -37,6 +37,7 @@ fn step(workspace: &mut Workspace, call: &str, expected: &Facts) -> Result<()> {
     if let Some(outcome) = facts.iter().find(is_outcome).filter(is_failure) {
         bail!("it ended with {outcome}");
     }
+
     for fact in expected {
         let Some((path, name)) = fact.strip_suffix('}').and_then(|fact| fact.split_once('{')) else {
             ensure!(facts.contains(fact), "`{fact}` is not among {facts:?}");

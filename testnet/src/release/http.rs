@@ -67,20 +67,27 @@ pub(super) fn https(site: &HubSite, time: i64, key: &str, request: &str, body: &
             Some(UnixTime::since_unix_epoch(Duration::from_secs(self.0)))
         }
     }
+
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(site.certificate())?)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = ClientConfig::builder_with_details(provider, Arc::new(FixedTime(time.unsigned_abs())));
     let tls = Arc::new(tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth());
+
     let media_type =
         if request.contains(" /taxii2/") { "application/taxii+json;version=2.1" } else { "application/json" };
     let headers = format!("Authorization: {key}\r\nAccept: {media_type}\r\nContent-Type: {media_type}\r\n");
+
     eventually("the rate limit", READ_TIMEOUT, || {
         let connection = ClientConnection::new(tls.clone(), "127.0.0.1".try_into()?)?;
-        let sent = connect(site.national_port)
+        let outcome = connect(site.national_port)
             .and_then(|stream| exchange(StreamOwned::new(connection, stream), request, &headers, body));
+
         // Retry only on 429: after other failures, the request may have taken effect.
-        Ok((!sent.as_ref().is_ok_and(|response| response.status == TOO_MANY_REQUESTS)).then_some(sent))
+        match outcome {
+            Ok(response) if response.status == TOO_MANY_REQUESTS => Ok(None),
+            outcome => Ok(Some(outcome)),
+        }
     })?
 }
 

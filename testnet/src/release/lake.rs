@@ -24,10 +24,12 @@ pub(super) fn facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
         let footer = footer(&std::fs::read(file)?).with_context(|| format!("`{}` is not Parquet", file.display()))?;
         let Some(Thrift::List(schema)) = footer.field(SCHEMA) else { bail!("`{}` has no schema", file.display()) };
         let columns: Facts = schema.iter().filter_map(|element| column(&table, element)).collect();
+
         let (common, rows) = tables.entry(table.into_owned()).or_insert_with(|| (columns.clone(), 0));
         common.retain(|column| columns.contains(column));
         *rows += footer.number(ROWS).unwrap_or(0);
     }
+
     let of_table = |(table, (columns, rows)): (String, (Facts, i64))| {
         columns.into_iter().chain(pinned.contains(&table.as_str()).then(|| format!("{table} rows = {rows}")))
     };

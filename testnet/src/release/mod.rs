@@ -106,8 +106,12 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Replays a release's transcripts with the current programs, and fails if a recorded fact no longer holds. With
+/// `killed`, the hub is first killed repeatedly while it migrates.
 fn check(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
+
+    // Corrections name facts that were dropped on purpose, and facts that must hold instead.
     let corrections = std::fs::read_to_string(release.join(CORRECTIONS)).unwrap_or_default();
     let corrections: BTreeSet<&str> = corrections.lines().collect();
     let mut selected = transcripts(release)?;
@@ -115,15 +119,19 @@ fn check(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Re
         let is_used = selected.iter_mut().any(|(_, recorded)| recorded.require(replacement));
         ensure!(is_used, "{CORRECTIONS}: no transcript has the call of `{replacement}`");
     }
+
     selected.retain(|(name, _)| only.is_none_or(|only| only == name));
     ensure!(!selected.is_empty(), "`{}` has no such transcript", release.display());
+
     for (name, recorded) in selected {
-        if recorded.steps.iter().any(|(call, _)| call.starts_with("postgres ")) && crate::postgres::programs().is_none()
-        {
+        let needs_postgres = recorded.steps.iter().any(|(call, _)| call.starts_with("postgres "));
+        if needs_postgres && crate::postgres::programs().is_none() {
             crate::skip::skip(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
             continue;
         }
-        let mut missing = recorded.missing_from(&replay(&recorded, &programs, release, &scratch.join(&name), killed)?);
+
+        let replayed = replay(&recorded, &programs, release, &scratch.join(&name), killed)?;
+        let mut missing = recorded.missing_from(&replayed);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
         ensure!(
             missing.is_empty(),

@@ -49,6 +49,7 @@ impl MockConnectorServers {
     pub(super) fn connect(root: &Path, site: &HubSite, authority: Option<OpensslAuthority>) -> Result<Self> {
         let directory = root.with_extension("partners");
         std::fs::create_dir(&directory)?;
+
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         let certificate = directory.join("certificate.pem");
         std::fs::write(&certificate, cert.pem())?;
@@ -58,6 +59,7 @@ impl MockConnectorServers {
         let tls = Arc::new(tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key)?);
         let listener = TcpListener::bind("127.0.0.1:0")?;
 
+        // The hub's connectors reach every URL through this listener, as their proxy.
         let address = listener.local_addr()?;
         let egress = format!("proxy = \"http://{address}\"\nca = {certificate:?}\nnetworks = [\"127.0.0.1\"]");
         let mut sections = std::fs::read_to_string(root.join(CONNECTORS))?;
@@ -67,6 +69,7 @@ impl MockConnectorServers {
         let sections = sections.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()).replace("@EGRESS@", &egress);
         site.append_config(&sections)?;
         site.add_console()?;
+
         let misp = MockMispServers::start(&directory, &["national".to_owned()])?;
         misp.all[0].connect(site, "0")?;
         // The mock starts empty in every run, which must not withdraw the events fetched from it earlier.

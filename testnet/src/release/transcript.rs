@@ -70,12 +70,14 @@ impl Transcript {
 
 /// A field that was null only has to exist, unless it is pinned.
 pub(super) fn holds(fact: &str, now: &Facts) -> bool {
-    let is_field = |other: &String, path| other.strip_prefix(path).is_some_and(|rest| rest.starts_with([' ', '.']));
-    now.contains(fact)
-        || fact
-            .strip_suffix(" null")
-            .filter(|path| !path.ends_with(" ="))
-            .is_some_and(|path| now.iter().any(|other| is_field(other, path)))
+    if now.contains(fact) {
+        return true;
+    }
+
+    let Some(path) = fact.strip_suffix(" null") else { return false };
+    let is_pinned = path.ends_with(" =");
+    let is_same_field = |other: &String| other.strip_prefix(path).is_some_and(|rest| rest.starts_with([' ', '.']));
+    !is_pinned && now.iter().any(is_same_field)
 }
 
 impl fmt::Display for Transcript {

@@ -59,28 +59,31 @@ impl UnpackedRelease {
         let archive = archive_in(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
         run(Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root), &[0])?;
         replace_in_settings(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
+
+        // At the time of freezing, no roster, certificate or key has expired.
         let frozen: FrozenReleaseManifest = serde_json::from_slice(&std::fs::read(root.join(MANIFEST))?)?;
         let clock = ShiftedClock::create(root)?.for_all_programs();
         clock.set_to(frozen.time)?;
         let mut programs = programs.clone();
         programs.clock = Some(clock);
 
+        // A new topology provides free ports. Its directories are then replaced by the unpacked ones.
         let has_data = |(country, _): &&(&str, &str)| root.join(country.to_lowercase()).join("data").exists();
         let mut topology =
             Topology::create(&root.join("site"), COUNTRIES.iter().take_while(has_data).count(), OFFICERS)?;
-        let archived = |folder: &mut PathBuf| *folder = root.join(folder.file_name().unwrap_or_default());
+        let point_into_archive = |folder: &mut PathBuf| *folder = root.join(folder.file_name().unwrap_or_default());
         root.clone_into(&mut topology.root);
         topology.consortium = frozen.variables.get("consortium").cloned();
-        topology
-            .officers
-            .iter_mut()
-            .chain([&mut topology.root_authority, &mut topology.issuing_authority])
-            .for_each(archived);
+        topology.officers.iter_mut().for_each(point_into_archive);
+        point_into_archive(&mut topology.root_authority);
+        point_into_archive(&mut topology.issuing_authority);
+
         for site in &mut topology.hubs {
-            archived(&mut site.directory);
+            point_into_archive(&mut site.directory);
             "unpacked".clone_into(&mut site.network);
             site.postgres.clear();
             site.write_config(&None)?;
+
             // No peer is reachable, so do not wait for one at start-up.
             let config = std::fs::read_to_string(site.config())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
             std::fs::write(site.config(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
@@ -125,7 +128,7 @@ impl Workspace {
         let UnpackedRelease { topology, programs, frozen } = UnpackedRelease::create(programs, release, root)?;
         let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
         let has_connectors = root.join(partners::CONNECTORS).exists();
-        let partners = has_connectors.then(|| MockConnectorServers::connect(root, &site, None)).transpose()?;
+        let partners = if has_connectors { Some(MockConnectorServers::connect(root, &site, None)?) } else { None };
         Ok(Self::new(programs, root, site, frozen, partners))
     }
 
@@ -136,7 +139,9 @@ impl Workspace {
     /// Starts a PostgreSQL server, restores a dump into it if one is given, and makes it the hub's back end.
     pub(super) fn move_to_postgres(&mut self, dump: Option<&str>) -> Result<()> {
         let server = Server::start(&self.root.with_extension("postgres"))?;
-        dump.map(|dump| server.restore(&self.root.join(dump))).transpose()?;
+        if let Some(dump) = dump {
+            server.restore(&self.root.join(dump))?;
+        }
         self.site.append_config(&server.settings())?;
         self.postgres = Some(server);
         Ok(())
@@ -183,9 +188,11 @@ impl Workspace {
             if daemon.ended()?.is_some() || lifetime > START_DEADLINE {
                 bail!("{}", explain(&self.site, "does not start after a kill"));
             }
+
             while_serving += usize::from(UnixStream::connect(self.site.socket()).is_ok());
             daemon.kill()?;
-            (lifetime, kills) = (lifetime.mul_f64(1.25), kills + 1);
+            lifetime = lifetime.mul_f64(1.25);
+            kills += 1;
         }
         Ok(kills)
     }

@@ -71,10 +71,13 @@ enum BackupOnlyLoss {
     Something,
 }
 
+/// Corrupts and repairs one hub's database in each round, and checks at the end that no log has forked.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("bitflip.jsonl"), plan.seed)?;
+
+    // A resumed run keeps the hubs' data. A new one starts from fresh copies.
     let home = plan.directory.join("bitflip");
     if journal.rounds().is_empty() && home.exists() {
         std::fs::remove_dir_all(&home)?;
@@ -90,21 +93,24 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         // The interrupted round may have left its damage.
         subject.hub().repair()?;
     }
+
     let network = Network::start(&subject.programs, &subject.topology, DaemonLifetime::Story)?;
-    let mut stage = BitflipTest { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
-    stage.network.wait_until_connected()?;
+    let mut test = BitflipTest { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
+    test.network.wait_until_connected()?;
+
     story.step(&format!("Change {FLIPS} bytes {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = stage.one_round(journal.rounds(), number, &mut dice(plan.seed, number));
+            let round = test.one_round(journal.rounds(), number, &mut dice(plan.seed, number));
             let round = round.with_context(|| format!("round {number}"))?;
             story.table(&[vec![format!("{number:>3}"), round.to_string()]]);
             journal.add(round)?;
         }
         Ok(())
     })?;
+
     let heads = story.step("Compare every signed head", || {
-        let bundles = network_kill::export(&stage.network, &home)?;
-        stage.network.stop_all()?;
+        let bundles = network_kill::export(&test.network, &home)?;
+        test.network.stop_all()?;
         network_kill::one_root_per_size(&bundles)
     })?;
     story.say(&summary(journal.rounds(), heads, &story));
@@ -125,10 +131,12 @@ impl BitflipTest<'_> {
         let earlier = before.iter().flat_map(|round| [&round.own, &round.received]);
         let promises: Vec<AcknowledgedObject> =
             earlier.chain([&own, &received]).flat_map(|heard| heard.promises.iter().cloned()).collect();
+
         self.network.wait_until_equal()?;
         self.shows_all(&promises)?;
         self.subject.hub().backup(&self.backups)?;
         self.stop_when_replicated()?;
+
         let flips = rot::flip(&self.subject.site().data().join("db"), FLIPS, random)?;
         let round = self.survive(own, &promises, number);
         let round = round.with_context(|| format!("changed bytes: {}", flips.join(" ")))?;
@@ -164,20 +172,26 @@ impl BitflipTest<'_> {
         let unrepaired = self.start_unrepaired(promises)?;
         let fsck = self.subject.hub().repair()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
+
         let began = Instant::now();
         let restored = self.come_back(promises)? == BackupOnlyLoss::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
+
+        // What no peer has can come back only from the backup.
         if restored {
             self.stop_when_replicated()?;
             std::fs::remove_dir_all(self.subject.site().data().join("db"))?;
             self.subject.hub().restore(&self.backups)?;
             ensure!(self.come_back(promises)? == BackupOnlyLoss::Nothing, "something is missing after the restore");
         }
+
+        // One more publish shows that the hub signs again.
         own.add(self.publish(VICTIM, &format!("bitflip {number} again"), 1)?);
         self.subject.keeps(&mut self.replica, &own, u64::MAX)?;
         if let Some(damaged) = repaired.set_aside {
             std::fs::remove_dir_all(damaged)?;
         }
+
         let (backups, peers): (Vec<_>, Vec<_>) = fsck.findings.into_iter().partition(|finding| finding.backup_only);
         Ok(Round {
             flips: Vec::new(),
@@ -223,25 +237,29 @@ impl BitflipTest<'_> {
         let log_before = usize::try_from(log.metadata()?.len())?;
         if !self.network.try_restart(VICTIM)? {
             let log = std::fs::read(log)?;
-            let news = String::from_utf8_lossy(log.get(log_before..).unwrap_or_default());
-            ensure!(news.contains(ADVICE), "the hub did not start and does not say what to do:\n{news}");
+            let new_lines = String::from_utf8_lossy(log.get(log_before..).unwrap_or_default());
+            ensure!(new_lines.contains(ADVICE), "the hub did not start and does not say what to do:\n{new_lines}");
             return Ok(PreRepairBehaviour::default());
         }
-        let mut seen = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
+
+        let mut behaviour = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
+
+        // Errors are acceptable before the repair. Wrong content is not.
         self.subject.ask(async |client| {
             for promise in promises {
                 match replica::look_for(client, promise).await? {
-                    ObjectCheckResult::Right => seen.right += 1,
+                    ObjectCheckResult::Right => behaviour.right += 1,
                     ObjectCheckResult::Refused(_) | ObjectCheckResult::Unproven | ObjectCheckResult::Outdated => {
-                        seen.refused += 1
+                        behaviour.refused += 1
                     }
-                    ObjectCheckResult::Wrong(shown) => bail!("a wrong answer for object {}: {shown}", promise.uuid),
+                    ObjectCheckResult::Wrong(content) => bail!("a wrong answer for object {}: {content}", promise.uuid),
                 }
             }
             Ok(())
         })?;
+
         self.network.stop(VICTIM)?;
-        Ok(seen)
+        Ok(behaviour)
     }
 
     /// Waits until every acknowledged object is served. Fails at once on wrong content.

@@ -121,11 +121,11 @@ impl Clients {
         &self,
         what: &str,
         deadline: Duration,
-        heard: impl Fn(&ClientObservations) -> bool,
+        condition: impl Fn(&ClientObservations) -> bool,
     ) -> Result<()> {
         let end = Instant::now() + deadline;
         let mut state = self.shared.heard();
-        while !heard(&state) {
+        while !condition(&state) {
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 bail!("timed out after {} s waiting for {what}", deadline.as_secs());
@@ -154,18 +154,23 @@ impl SharedClientState {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Publishes until the clients are stopped or the hub stops responding, and records each response. With
+    /// `is_edition`, it sends versions of one large object instead of small objects.
     async fn publish(&self, site: &HubSite, name: &str, lane: &str, is_edition: bool) {
         let Ok(mut client) = ControlConnection::connect(site).await else { return };
         let target = format!("/v1/publish?lane={lane}");
+
         for number in 0u32.. {
             if self.over.load(Ordering::SeqCst) {
                 return;
             }
+
             let (uuid, event) =
                 if is_edition { edition(name, number) } else { fixture::small(&format!("{name} object {number}")) };
             let value = event.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str()).unwrap_or_default();
-            let published = client.post::<PublishOutput>(&target, event.to_string().into_bytes());
-            match tokio::time::timeout(ANSWER_DEADLINE, published).await {
+
+            let request = client.post::<PublishOutput>(&target, event.to_string().into_bytes());
+            match tokio::time::timeout(ANSWER_DEADLINE, request).await {
                 Ok(Ok(published)) => self.promised(&uuid, value, is_edition, &published),
                 Ok(Err(error)) => match error.downcast::<HubErrorResponse>() {
                     Ok(refusal) => {
@@ -176,6 +181,8 @@ impl SharedClientState {
                 },
                 Err(_) => return self.unanswered(),
             }
+
+            // A head that a client has seen must never be contradicted, so record it too.
             let Ok(Ok(log)) = tokio::time::timeout(ANSWER_DEADLINE, client.get::<Log>("/v1/log?limit=0")).await else {
                 continue;
             };

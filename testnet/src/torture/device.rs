@@ -83,6 +83,7 @@ impl Recorder {
         let export = disk.with_extension("export");
         File::create(&export)?;
         File::create(log)?;
+
         // What counts is the order of writes, not that this recording itself survives a power cut.
         let file =
             |name, path: &Path| format!("driver=file,node-name={name},cache.no-flush=on,filename={}", path.display());
@@ -91,6 +92,7 @@ impl Recorder {
         command.args(["driver=blklogwrites,node-name=recorded,file=disk,log=log,log-sector-size=512", "--export"]);
         command.arg(format!("type=fuse,id=export,node-name=recorded,writable=on,mountpoint={}", export.display()));
         let daemon = Daemon::start(&mut command, &disk.with_extension("recorder.log"))?;
+
         let bytes = disk.metadata()?.len();
         eventually("the recorded disk to appear", EXPORT_DEADLINE, || {
             Ok((export.metadata()?.len() == bytes).then_some(()))

@@ -60,6 +60,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let shim = preload::build(plan.directory, "failing_disk", SHIM)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("fsync.jsonl"), plan.seed)?;
+
+    // A resumed run keeps the hub's data. A new one starts from a fresh copy.
     let home = plan.directory.join("fsync");
     if journal.rounds().is_empty() && home.exists() {
         std::fs::remove_dir_all(&home)?;
@@ -68,6 +70,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         subject.copy_initial_data(subject.site(), &home)?;
     }
     subject.link_data_directory(subject.site(), &home)?;
+
     let mut replica = Replica::new();
     story.step(&format!("Let the disk fail {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -77,6 +80,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         }
         Ok(())
     })?;
+
     let rounds = journal.rounds();
     let count = |outcome| rounds.iter().filter(|round| round.outcome == outcome).count();
     story.say(&format!(
@@ -110,6 +114,8 @@ impl DiskFaultPlan {
     }
 }
 
+/// Runs the hub with the library `shim` injecting I/O errors below `home`. Then checks on a working disk that
+/// nothing acknowledged was lost.
 fn one_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
@@ -128,21 +134,25 @@ fn one_round(
         ("FAILING_DISK_AFTER", OsStr::new(&after)),
         ("FAILING_DISK_TIMES", OsStr::new(&times)),
     ])?;
-    let (outcome, heard) = match subject.answers_or_ends(|_| true)? {
+
+    let (outcome, observations) = match subject.answers_or_ends(|_| true)? {
         true => publish(subject, number, faults)?,
         false => (DiskFailureOutcome::Ended, ClientObservations::default()),
     };
     subject.kill()?;
-    let said = heard.refusal.as_ref().map(ToString::to_string);
+
+    // A failure that anybody noticed must be explained in the hub's log.
+    let refusal = observations.refusal.as_ref().map(ToString::to_string);
     if outcome != DiskFailureOutcome::Unnoticed {
         let log = std::fs::read(subject.site().log())?;
-        let news = String::from_utf8_lossy(log.get(usize::try_from(log_before)?..).unwrap_or_default());
-        ensure!(news.contains(CAUSE), "the log file does not say what is wrong; the hub said {said:?}");
+        let new_lines = String::from_utf8_lossy(log.get(usize::try_from(log_before)?..).unwrap_or_default());
+        ensure!(new_lines.contains(CAUSE), "the log file does not say what is wrong; the hub said {refusal:?}");
     }
+
     subject.start().context("with a disk that works again")?;
-    subject.keeps(replica, &heard, u64::MAX)?;
+    subject.keeps(replica, &observations, u64::MAX)?;
     subject.kill()?;
-    Ok(Round { faults: faults.clone(), outcome, said, promises: heard.promises.len() })
+    Ok(Round { faults: faults.clone(), outcome, said: refusal, promises: observations.promises.len() })
 }
 
 /// Publishes until the hub refuses, and then until it works again, which it has to unless the disk stays broken.
@@ -153,20 +163,23 @@ fn publish(
 ) -> Result<(DiskFailureOutcome, ClientObservations)> {
     let name = format!("fsync {number}");
     let clients = subject.clients(&name, Box::new(|| 0));
-    let noticed =
-        clients.wait("the disk to fail", DEADLINE, |heard| heard.refused > 0 || heard.promises.len() >= ENOUGH);
-    let mut heard = clients.end(subject.runtime.handle())?;
-    if heard.refused == 0 && subject.ended()?.is_none() {
+    let noticed = clients.wait("the disk to fail", DEADLINE, |observations| {
+        observations.refused > 0 || observations.promises.len() >= ENOUGH
+    });
+    let mut observations = clients.end(subject.runtime.handle())?;
+
+    if observations.refused == 0 && subject.ended()?.is_none() {
         noticed.context("the hub neither answers nor refuses")?;
-        return Ok((DiskFailureOutcome::Unnoticed, heard));
+        return Ok((DiskFailureOutcome::Unnoticed, observations));
     }
+
     let is_broken = faults.times == FOR_EVER;
     let deadline = if is_broken { BROKEN_PERIOD } else { RECOVERY_DEADLINE };
-    let outcome = match subject.recovers(&name, &mut heard, deadline) {
+    let outcome = match subject.recovers(&name, &mut observations, deadline) {
         Ok(true) => DiskFailureOutcome::Recovered,
         Ok(false) => DiskFailureOutcome::Ended,
         Err(_) if is_broken => DiskFailureOutcome::Refused,
         Err(error) => return Err(error),
     };
-    Ok((outcome, heard))
+    Ok((outcome, observations))
 }

@@ -50,9 +50,12 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if !needs::met("full", &device::TOOLS)? {
         return Ok(());
     }
+
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("full.jsonl"), plan.seed)?;
+
+    // The hub gets a small file system of its own, which a resumed run keeps.
     let image = plan.directory.join("full.img");
     let home = plan.directory.join("full");
     let is_new = journal.rounds().is_empty() || !image.exists();
@@ -65,6 +68,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         subject.copy_initial_data(subject.site(), &data)?;
     }
     subject.link_data_directory(subject.site(), &data)?;
+
     let mut replica = Replica::new();
     story.step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -74,11 +78,14 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         }
         Ok(())
     })?;
+
     mounted.unmount()?;
     story.say(&summary(journal.rounds(), &story));
     Ok(())
 }
 
+/// Lets the disk fill up while clients publish, then frees it. Checks that the hub explains its refusals, keeps
+/// serving, and resumes by itself.
 fn one_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
@@ -90,33 +97,41 @@ fn one_round(
     subject.start()?;
     ballast.leave(KEPT_FREE_BYTES + random.below(ROOM_BYTES_MAX))?;
     let clients = subject.clients(&name, Box::new(|| 0));
+
+    // In some rounds, another process takes even the hub's reserve.
     let sudden = random.chance(SUDDEN_PER_MILLE);
     if sudden {
         let acknowledged = random.below(ACKNOWLEDGED_MAX) as usize;
-        clients.wait("the first acknowledgements", DEADLINE, |heard| {
-            heard.promises.len() >= acknowledged || heard.refused > 0
+        clients.wait("the first acknowledgements", DEADLINE, |observations| {
+            observations.promises.len() >= acknowledged || observations.refused > 0
         })?;
         // This sleep varies where the fault lands: between writes or within one.
         std::thread::sleep(Duration::from_micros(random.below(THEN_US_MAX)));
         ballast.leave(0)?;
     }
-    let refused = clients.wait("the hub to refuse", DEADLINE, |heard| heard.refused >= REFUSED);
-    let mut heard = clients.end(subject.runtime.handle())?;
+
+    let refused = clients.wait("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
+    let mut observations = clients.end(subject.runtime.handle())?;
     refused?;
-    let said = heard.refusal.clone().context("no error response was recorded")?;
-    ensure!(said.code == CODE && said.hint.is_some(), "the hub does not say what is wrong and what to do: {said}");
-    shows_all(subject, &heard).context("while the disk is full")?;
+    let refusal = observations.refusal.clone().context("no error response was recorded")?;
+    ensure!(
+        refusal.code == CODE && refusal.hint.is_some(),
+        "the hub does not say what is wrong and what to do: {refusal}"
+    );
+    shows_all(subject, &observations).context("while the disk is full")?;
 
     ballast.remove()?;
     let began = Instant::now();
-    ensure!(subject.recovers(&name, &mut heard, RECOVERY_DEADLINE)?, "the hub ended");
+    ensure!(subject.recovers(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
     let recovered_ms = u64::try_from(began.elapsed().as_millis())?;
-    subject.keeps(replica, &heard, u64::MAX)?;
+    subject.keeps(replica, &observations, u64::MAX)?;
+
+    // What was acknowledged must survive a crash too.
     subject.kill()?;
     subject.start()?;
-    subject.keeps(replica, &heard, u64::MAX)?;
+    subject.keeps(replica, &observations, u64::MAX)?;
     subject.stop()?;
-    Ok(Round { sudden, promises: heard.promises.len(), refused: heard.refused, recovered_ms })
+    Ok(Round { sudden, promises: observations.promises.len(), refused: observations.refused, recovered_ms })
 }
 
 /// Checks that every signed object is served. Queued objects are served only once they are signed.

@@ -24,21 +24,25 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
     pub(crate) fn open(path: &Path, seed: u64) -> Result<Self> {
         let name = path.display();
         let text = if path.exists() { std::fs::read_to_string(path)? } else { String::new() };
+
         // An interrupted run may have left half a line.
-        let whole = text.rfind('\n').map_or(0, |end| end + 1);
-        let mut lines = text[..whole].lines();
-        let title: Option<RoundJournalHeader> = lines.next().map(serde_json::from_str).transpose()?;
-        if let Some(title) = title.as_ref().filter(|title| title.seed != seed) {
-            bail!("`{name}` belongs to seed {}\nhint: --seed {0}, or another --dir", title.seed);
+        let complete_length = text.rfind('\n').map_or(0, |end| end + 1);
+        let mut lines = text[..complete_length].lines();
+
+        let header: Option<RoundJournalHeader> = lines.next().map(serde_json::from_str).transpose()?;
+        if let Some(header) = header.as_ref().filter(|header| header.seed != seed) {
+            bail!("`{name}` belongs to seed {}\nhint: --seed {0}, or another --dir", header.seed);
         }
         let rounds = lines.map(serde_json::from_str).collect::<Result<_, _>>();
         let rounds =
             rounds.with_context(|| format!("`{name}` was written by another version\nhint: use another --dir"))?;
+
+        // Cut off the incomplete line, and continue from there.
         let mut file = File::options().create(true).write(true).truncate(false).open(path)?;
-        file.set_len(whole as u64)?;
+        file.set_len(complete_length as u64)?;
         file.seek(SeekFrom::End(0))?;
         let mut journal = Self { file, rounds };
-        if title.is_none() {
+        if header.is_none() {
             journal.write(&RoundJournalHeader { seed })?;
         }
         Ok(journal)

@@ -50,6 +50,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("kill.jsonl"), plan.seed)?;
+
+    // A resumed run keeps the hub's data. A new one starts from a fresh copy.
     let home = plan.directory.join("kill");
     if journal.rounds().is_empty() && home.exists() {
         std::fs::remove_dir_all(&home)?;
@@ -59,6 +61,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     }
     subject.link_data_directory(subject.site(), &home)?;
     subject.start()?;
+
     let mut replica = Replica::new();
     story.step(&format!("Kill a hub {} times while it publishes (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -70,6 +73,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         }
         Ok(())
     })?;
+
     let heads = story.step("Verify all objects and stored checkpoints", || {
         for round in journal.rounds() {
             subject.keeps(&mut replica, &round.heard, u64::MAX)?;
@@ -80,6 +84,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Kills the hub while clients publish, restarts it, and checks that nothing acknowledged was lost.
 fn one_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
@@ -88,22 +93,27 @@ fn one_round(
 ) -> Result<Round> {
     let moment = KillTiming::draw(&mut random);
     let clients = subject.clients(&format!("kill {number}"), Box::new(|| 0));
-    let reached = clients
-        .wait("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |heard| heard.promises.len() >= moment.acknowledged);
+    let reached = clients.wait("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |observations| {
+        observations.promises.len() >= moment.acknowledged
+    });
+
     // This sleep varies where the kill lands: between writes or within one.
     std::thread::sleep(Duration::from_micros(moment.then_us));
     subject.kill()?;
-    let heard = clients.end(subject.runtime.handle())?;
+    let observations = clients.end(subject.runtime.handle())?;
     reached?;
+
+    // Some rounds also interrupt the recovery.
     if let Some(again_ms) = moment.again_ms {
         subject.launch(&[])?;
         std::thread::sleep(Duration::from_millis(again_ms));
         subject.kill()?;
     }
-    let restarted = subject.start()?;
-    subject.keeps(replica, &heard, u64::MAX)?;
-    let restart_ms = u64::try_from(restarted.as_millis())?;
-    Ok(Round { heard, restart_ms, killed_twice: moment.again_ms.is_some() })
+
+    let restart_time = subject.start()?;
+    subject.keeps(replica, &observations, u64::MAX)?;
+    let restart_ms = u64::try_from(restart_time.as_millis())?;
+    Ok(Round { heard: observations, restart_ms, killed_twice: moment.again_ms.is_some() })
 }
 
 /// Number of signed heads that the hub keeps; an error if one of them has another root than the leaves give.

@@ -38,6 +38,7 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
         }
         Ok(())
     })?;
+
     let (notes, replay) = story.step("Compare every signed head, replay every log", || {
         let bundles = export(&network, directory)?;
         network.stop_all()?;
@@ -49,6 +50,7 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
     if replay.code >= DIVERGED_MIN {
         bail!("the audit of what was left is {}:{}", replay.verdict, replay.findings());
     }
+
     story.say(&format!(
         "{rounds} kills: {} objects acknowledged, {} leaves promised, none lost; {} publishes unanswered; restart to \
          answering and connected {:.1} s on average, {:.1} s at worst; {:.0} s in all.",
@@ -74,6 +76,8 @@ struct KillTestStats {
     slowest: Duration,
 }
 
+/// Kills a random hub while it publishes, and checks that all hubs end up with what it acknowledged. Adds to
+/// `total`, and returns the round's row of the table.
 fn one_round(
     network: &mut Network<'_>,
     directory: &Path,
@@ -85,10 +89,12 @@ fn one_round(
     let moment = KillPoint::within(PUBLISHES, random);
     let files = crash::write_events(directory, &format!("round-{round}"), PUBLISHES)?;
     let promises = crash::kill_while_publishing(network, victim, &files, moment)?;
+
     let began = Instant::now();
     network.restart(victim)?;
     network.wait_until_connected()?;
-    let restarted = began.elapsed();
+    let restart_time = began.elapsed();
+
     network.wait_until_equal()?;
     crash::check_promises(network, victim, &promises)?;
 
@@ -96,16 +102,17 @@ fn one_round(
     total.objects += promises.objects.len();
     total.leaves += leaves;
     total.unanswered += promises.unanswered;
-    total.restarts += restarted;
-    total.slowest = total.slowest.max(restarted);
-    let what = format!(
+    total.restarts += restart_time;
+    total.slowest = total.slowest.max(restart_time);
+
+    let summary = format!(
         "killed {:>2} ms after acknowledgement {:>2}: {:>2} objects, {leaves:>2} leaves, all there; back in {:.1} s",
         moment.then_ms,
         moment.acknowledged,
         promises.objects.len(),
-        restarted.as_secs_f64()
+        restart_time.as_secs_f64()
     );
-    Ok(vec![format!("{round:>3}"), format!("{:<10}", network.hub(victim).site.name), what])
+    Ok(vec![format!("{round:>3}"), format!("{:<10}", network.hub(victim).site.name), summary])
 }
 
 /// Writes an audit bundle of each hub.

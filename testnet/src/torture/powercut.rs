@@ -39,10 +39,13 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if !needs::met("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
         return Ok(());
     }
+
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let files = Files::new(&plan.directory.join("powercut"))?;
     subject.link_data_directory(subject.site(), &files.home)?;
+
+    // A resumed run uses the recording that it has already.
     if !files.heard.exists() {
         story.step("Record a hub that publishes, is killed and starts again", || record(&mut subject, &files))?;
     }
@@ -52,6 +55,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         recording.writes.len(),
         recording.heard.promises.len()
     ));
+
     let mut journal = Journal::<Round>::open(&files.directory.join("cuts.jsonl"), plan.seed)?;
     story.step(&format!("Cut the power at {} moments (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -63,6 +67,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         }
         Ok(())
     })?;
+
     let rounds = journal.rounds();
     story.say(&format!(
         "{} power cuts: all {} checks for acknowledged objects passed; every log root matched its leaves, and no signed \
@@ -114,6 +119,7 @@ impl Recording {
     }
 }
 
+/// Records every disk write of a hub that publishes, is killed and restarts, together with what its clients saw.
 fn record(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
     device::make_file_system(&files.before, DISK_BYTES)?;
     let mounted = MountedImage::new(&files.before, &files.home)?;
@@ -123,23 +129,26 @@ fn record(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
     write_sparse(&files.disk, &before.chunks(BLOCK).collect())?;
 
     let recorder = Recorder::start(&files.disk, &files.writes, &files.home)?;
-    let mut heard = ClientObservations::default();
+    let mut observations = ClientObservations::default();
     for life in 1..=LIVES {
         subject.start()?;
         let clients = subject.clients(&format!("life {life}"), recorder.clock()?);
-        let enough = |heard: &ClientObservations| heard.promises.len() >= OBJECTS_PER_LIFE;
+        let enough = |observations: &ClientObservations| observations.promises.len() >= OBJECTS_PER_LIFE;
         let reached = clients.wait("acknowledgements", ACKNOWLEDGED_DEADLINE, enough);
         subject.kill()?;
-        heard.add(clients.end(subject.runtime.handle())?);
+        observations.add(clients.end(subject.runtime.handle())?);
         reached?;
     }
     recorder.stop()?;
+
+    // Replaying all writes must give exactly the real disk, or the cuts would prove nothing.
     let writes = WriteLog::read(&files.writes)?;
     let replayed = writes.disk_after(writes.len(), &before, UnflushedWriteOutcome::Kept, &mut dice(0, 0))?;
     let disk = std::fs::read(&files.disk)?;
     ensure!(disk.chunks(BLOCK).eq(replayed), "the recording does not lead to the disk that was written");
+
     // Written last: its presence says that the recording is whole.
-    std::fs::write(&files.heard, serde_json::to_vec(&heard)?)?;
+    std::fs::write(&files.heard, serde_json::to_vec(&observations)?)?;
     Ok(())
 }
 
@@ -168,19 +177,19 @@ fn start_after_cut(
     subject: &mut HubUnderTest,
     files: &Files,
     image: &Path,
-    heard: &ClientObservations,
+    observations: &ClientObservations,
     cut: u64,
 ) -> Result<Round> {
     let mounted = MountedImage::new(image, &files.home)?;
     let started = subject.start();
-    let kept = started.and_then(|started| {
-        subject.keeps(&mut Replica::new(), heard, cut)?;
+    let checked = started.and_then(|started| {
+        subject.keeps(&mut Replica::new(), observations, cut)?;
         Ok(started)
     });
     subject.kill()?;
-    let start_ms = u64::try_from(kept?.as_millis())?;
+    let start_ms = u64::try_from(checked?.as_millis())?;
     mounted.unmount()?;
-    Ok(Round { start_ms, promises: heard.promises.iter().filter(|promise| promise.moment <= cut).count() })
+    Ok(Round { start_ms, promises: observations.promises.iter().filter(|promise| promise.moment <= cut).count() })
 }
 
 /// Writes a disk and leaves out what is zero.

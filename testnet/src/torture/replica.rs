@@ -54,11 +54,11 @@ impl Replica {
     }
 
     /// Checks that the log contains every leaf and head that clients saw up to `until`.
-    pub(crate) fn keeps(&self, heard: &ClientObservations, until: u64) -> Result<()> {
-        for promise in heard.promises.iter().filter(|promise| promise.moment <= until) {
+    pub(crate) fn keeps(&self, observations: &ClientObservations, until: u64) -> Result<()> {
+        for promise in observations.promises.iter().filter(|promise| promise.moment <= until) {
             self.keeps_promise(promise)?;
         }
-        for head in heard.heads.iter().filter(|head| head.moment <= until) {
+        for head in observations.heads.iter().filter(|head| head.moment <= until) {
             self.keeps_head(head)?;
         }
         Ok(())
@@ -119,29 +119,35 @@ pub(crate) enum ObjectCheckResult {
     Wrong(serde_json::Value),
 }
 
-/// Asks for an acknowledged object; an error if there is no answer at all.
+/// Fetches an acknowledged object, and compares it with what was published. Fails if there is no response at all.
 pub(crate) async fn look_for(
     client: &mut ControlConnection,
     promise: &AcknowledgedObject,
 ) -> Result<ObjectCheckResult> {
-    let shown: ShowOutput = match client.get(&format!("/v1/objects/{}", promise.uuid)).await {
-        Ok(shown) => shown,
+    let object: ShowOutput = match client.get(&format!("/v1/objects/{}", promise.uuid)).await {
+        Ok(object) => object,
         Err(error) => return error.downcast().map(ObjectCheckResult::Refused),
     };
-    let value = shown.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
-    let version = shown.summary.version;
+
+    let value = object.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
+    let version = object.summary.version;
     let is_whole = match promise.is_edition {
-        true => editions::is_whole(&promise.uuid, version, &shown.native),
+        true => editions::is_whole(&promise.uuid, version, &object.native),
         false => version == promise.version,
     };
-    let is_right = value == Some(&promise.value) && is_whole;
+    if value != Some(&promise.value) || !is_whole {
+        return Ok(ObjectCheckResult::Wrong(object.native));
+    }
+    if version < promise.version {
+        return Ok(ObjectCheckResult::Outdated);
+    }
+
     // A later version need not be signed yet.
-    Ok(match (is_right, shown.included || version > promise.version) {
-        (false, _) => ObjectCheckResult::Wrong(shown.native),
-        _ if version < promise.version => ObjectCheckResult::Outdated,
-        (true, false) => ObjectCheckResult::Unproven,
-        (true, true) => ObjectCheckResult::Right,
-    })
+    if object.included || version > promise.version {
+        Ok(ObjectCheckResult::Right)
+    } else {
+        Ok(ObjectCheckResult::Unproven)
+    }
 }
 
 /// Checks that the hub shows an acknowledged object as it was published, with a proof that it is in the log.

@@ -143,35 +143,41 @@ impl HubUnderTest {
         Clients::start(self.runtime.handle(), self.site(), name, clock)
     }
 
-    /// Waits until the hub accepts publishes again, adding the responses to `heard`. Returns false if it exits.
-    pub(crate) fn recovers(&mut self, name: &str, heard: &mut ClientObservations, deadline: Duration) -> Result<bool> {
-        let mut look = 0;
+    /// Waits until the hub accepts publishes again, adding the responses to `observations`. Returns false if it exits.
+    pub(crate) fn recovers(
+        &mut self,
+        name: &str,
+        observations: &mut ClientObservations,
+        deadline: Duration,
+    ) -> Result<bool> {
+        let mut attempt = 0;
         eventually("the hub to take publishes again", deadline, || {
             if self.ended()?.is_some() {
                 return Ok(Some(false));
             }
-            look += 1;
+            attempt += 1;
             // Reconnect each time, because the hub may have restarted internally.
-            let clients = self.clients(&format!("{name} look {look}"), Box::new(|| 0));
-            let works = clients.wait("publishes", LOOK, |heard| heard.promises.len() >= RECOVERED);
-            heard.add(clients.end(self.runtime.handle())?);
+            let clients = self.clients(&format!("{name} look {attempt}"), Box::new(|| 0));
+            let works = clients.wait("publishes", LOOK, |observations| observations.promises.len() >= RECOVERED);
+            observations.add(clients.end(self.runtime.handle())?);
             works.map(|()| Some(true))
         })
     }
 
     /// Checks that the hub still has every leaf, head and object acknowledged up to `until`.
-    pub(crate) fn keeps(&self, replica: &mut Replica, heard: &ClientObservations, until: u64) -> Result<()> {
+    pub(crate) fn keeps(&self, replica: &mut Replica, observations: &ClientObservations, until: u64) -> Result<()> {
         // Leaves that were queued or pending at the crash are signed shortly after the restart.
         eventually("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
             self.ask(async |client| {
                 replica.catch_up(client).await?;
-                replica.keeps(heard, until)?;
+                replica.keeps(observations, until)?;
                 let log = client.get::<Log>("/v1/log?limit=0").await?;
                 Ok((log.signed_size() == Some(log.size)).then_some(()))
             })
         })?;
+
         self.ask(async |client| {
-            for promise in heard.promises.iter().filter(|promise| promise.moment <= until) {
+            for promise in observations.promises.iter().filter(|promise| promise.moment <= until) {
                 replica::object_is_there(client, promise).await?;
             }
             Ok(())
@@ -184,8 +190,10 @@ fn found(story: &StepReporter, programs: &Programs, directory: &Path, root: &Pat
         std::fs::remove_dir_all(leftover)?;
     }
     std::fs::create_dir_all(directory).with_context(|| format!("cannot create `{}`", directory.display()))?;
+
     let mut topology = Topology::create(root, HUBS, OFFICERS)?;
     let founded = founding::found(story, programs, &topology, None)?;
+
     std::fs::create_dir(newborn)?;
     for site in &topology.hubs {
         let config = std::fs::read_to_string(site.config())?;
@@ -195,6 +203,7 @@ fn found(story: &StepReporter, programs: &Programs, directory: &Path, root: &Pat
         std::fs::rename(data(site), &home)?;
         disk::confirm_roster(&home)?;
     }
+
     topology.consortium = Some(founded.consortium);
     topology.save()?;
     Ok(topology)

@@ -82,7 +82,8 @@ impl WriteLog {
         self.entries.len() as u64
     }
 
-    /// The disk after `cut` entries, from what it held before the first.
+    /// Rebuilds the disk as a power cut after `cut` entries leaves it, starting from the content `before`. `fate`
+    /// decides about the writes since the last flush.
     pub(super) fn disk_after<'a>(
         &'a self,
         cut: u64,
@@ -90,15 +91,19 @@ impl WriteLog {
         fate: UnflushedWriteOutcome,
         random: &mut SeededRandom,
     ) -> Result<Blocks<'a>> {
-        let done = usize::try_from(cut).ok().and_then(|cut| self.entries.get(..cut)).context("a cut after the end")?;
-        let flushed = done.iter().rposition(|entry| entry.flags & FLUSH != 0).map_or(0, |last| last + 1);
+        let recorded =
+            usize::try_from(cut).ok().and_then(|cut| self.entries.get(..cut)).context("a cut after the end")?;
+        let flushed = recorded.iter().rposition(|entry| entry.flags & FLUSH != 0).map_or(0, |last| last + 1);
+
         let mut disk: Blocks<'a> = before.chunks(BLOCK).collect();
-        for (number, entry) in done.iter().enumerate() {
-            let is_safe = number < flushed || entry.flags & FUA != 0;
+        for (number, entry) in recorded.iter().enumerate() {
+            // A write with FUA (force unit access) bypasses the disk's cache.
+            let is_durable = number < flushed || entry.flags & FUA != 0;
             let written = self.bytes[entry.data.clone()].chunks(BLOCK);
             let target = disk.get_mut(entry.at / BLOCK..entry.at / BLOCK + written.len());
+
             for (to, from) in target.context("a write beyond the disk")?.iter_mut().zip(written) {
-                let arrives = is_safe
+                let arrives = is_durable
                     || match fate {
                         UnflushedWriteOutcome::Kept => true,
                         UnflushedWriteOutcome::Lost => false,

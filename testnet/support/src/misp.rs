@@ -55,45 +55,59 @@ pub fn add(mut event: Value, role: Role) -> Result<Value, &'static str> {
 
 /// Stores the next version of an event or element. What it omits stays, and so does each element whose timestamp has not advanced.
 /// Returns whether it was newer.
-pub fn edit(held: &mut Value, given: &Value, role: Role) -> bool {
-    if given.get("timestamp").is_some() && saved(given) <= saved(held) {
+pub fn edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
+    if incoming.get("timestamp").is_some() && saved(incoming) <= saved(stored) {
         return false;
     }
-    held["timestamp"] = json!(NOW);
-    if is_set(&given["deleted"]) {
-        for attribute in members_mut(held, "Attribute").filter(|attribute| !is_set(&attribute["deleted"])) {
-            (attribute["deleted"], attribute["timestamp"]) = (json!(true), json!(NOW));
+    stored["timestamp"] = json!(NOW);
+
+    // Deleting an element deletes its attributes too.
+    if is_set(&incoming["deleted"]) {
+        for attribute in members_mut(stored, "Attribute").filter(|attribute| !is_set(&attribute["deleted"])) {
+            attribute["deleted"] = json!(true);
+            attribute["timestamp"] = json!(NOW);
         }
     }
-    for (key, value) in given.as_object().into_iter().flatten() {
-        let mut kept = held[key].as_array().cloned().unwrap_or_default();
-        held[key] = match value {
+
+    // Elements and tags are merged into the stored lists. Other fields are replaced.
+    for (key, value) in incoming.as_object().into_iter().flatten() {
+        let mut merged = stored[key].as_array().cloned().unwrap_or_default();
+        stored[key] = match value {
             Value::Array(members) if ELEMENTS.contains(&key.as_str()) => {
-                members.iter().for_each(|member| edit_member(&mut kept, member, role));
-                kept.into()
+                members.iter().for_each(|member| edit_member(&mut merged, member, role));
+                merged.into()
             }
             Value::Array(tags) if key == "Tag" => {
-                for tag in tags.iter().filter(|_| role == Role::Sync) {
-                    kept.retain(|known| name_of(known) != name_of(tag));
-                    kept.extend((!is_set(&tag["deleted"])).then(|| tag.clone()));
+                if role == Role::Sync {
+                    merge_tags(&mut merged, tags);
                 }
-                kept.into()
+                merged.into()
             }
             // The file stays on disk unless an attachment overwrites it.
-            _ if key == "data" && given["type"] != "attachment" => held[key].take(),
+            _ if key == "data" && incoming["type"] != "attachment" => stored[key].take(),
             value => value.clone(),
         };
     }
     true
 }
 
-fn edit_member(kept: &mut Vec<Value>, member: &Value, role: Role) {
-    match kept.iter_mut().find(|known| known["uuid"] == member["uuid"]) {
+/// Replaces the stored tags of the same names, and removes those that are marked as deleted.
+fn merge_tags(stored: &mut Vec<Value>, incoming: &[Value]) {
+    for tag in incoming {
+        stored.retain(|known| name_of(known) != name_of(tag));
+        if !is_set(&tag["deleted"]) {
+            stored.push(tag.clone());
+        }
+    }
+}
+
+fn edit_member(stored: &mut Vec<Value>, member: &Value, role: Role) {
+    match stored.iter_mut().find(|known| known["uuid"] == member["uuid"]) {
         Some(known) => _ = edit(known, member, role),
         None if is_valid_uuid(&member["uuid"]) => {
             let mut member = member.clone();
             capture(&mut member, role);
-            kept.push(member);
+            stored.push(member);
         }
         None => {}
     }
@@ -112,7 +126,9 @@ fn has_unreadable_reply(element: &Value, own_type: Option<&str>) -> bool {
 
 fn capture(element: &mut Value, role: Role) {
     if let Some(tags) = element.get_mut("Tag").and_then(Value::as_array_mut) {
-        tags.retain(|_| role == Role::Sync);
+        if role != Role::Sync {
+            tags.clear();
+        }
         tags.iter_mut().filter_map(Value::as_object_mut).for_each(|tag| _ = tag.remove("deleted"));
     }
     for list in ELEMENTS {
@@ -133,12 +149,14 @@ pub fn pulled(mut event: Value) -> Option<Value> {
 /// Prepares an event for a push: drops local-only elements and lowers the distribution one level. `None` if the whole event is
 /// local.
 pub fn pushed(mut event: Value) -> Option<Value> {
-    let leaves = |element: &Value| !["0", "1"].contains(&level(element).as_str());
-    leaves(&event).then(|| {
-        lower(&mut event, &leaves);
-        event["locked"] = json!(1);
-        event
-    })
+    let may_leave = |element: &Value| !["0", "1"].contains(&level(element).as_str());
+    if !may_leave(&event) {
+        return None;
+    }
+
+    lower(&mut event, &may_leave);
+    event["locked"] = json!(1);
+    Some(event)
 }
 
 fn lower(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {

@@ -37,6 +37,8 @@ impl SmtpServer {
         if !succeeds(PYTHON, "-c __import__('aiosmtpd')") || !succeeds("openssl", "version") {
             return None;
         }
+
+        // A root certificate for the hub to trust, and the server's certificate under it.
         let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
         let root = format!("{request} -subj /CN=root -keyout ca.key -out ca.pem");
         let leaf = format!(
@@ -44,6 +46,7 @@ impl SmtpServer {
              -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
         );
         assert!(succeeds("openssl", &root) && succeeds("openssl", &leaf), "openssl makes no certificate");
+
         let port = crate::ports::take().expect("a port is free");
         let mut server = Self { directory: directory.to_owned(), security, port, child: None };
         fs::write(server.password_file(), "a password for tests").expect("the directory is writable");

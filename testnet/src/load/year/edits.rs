@@ -45,6 +45,7 @@ fn publish(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
     Ok(pair.sent_kb()? - sent_before)
 }
 
+/// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
 fn operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
     publish(pair, events::event(event, attributes, None))?;
     let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
@@ -53,6 +54,7 @@ fn operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result
     pair.deliver(1, |pair| pair.publish_draft(event))?;
     pair.settle()?;
 
+    // What a version with one more attribute costs on the wire and at the recipient.
     let mut sent = Vec::new();
     let mut stored = Vec::new();
     for version in 0..VERSIONS {
@@ -69,6 +71,7 @@ fn operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result
     let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
     let search_ms = median_ms(|round| pair.look_up(RECIPIENT, &value(2 * round)))?;
     let sighting = |round| pair.post(RECIPIENT, "sightings/add", json!({ "value": value(2 * round + 1) }).to_string());
+
     Ok(vec![
         Figure::new("search for a value", search_ms, " ms"),
         Figure::new("sighting", median_ms(sighting)?, " ms"),

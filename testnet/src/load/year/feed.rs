@@ -15,12 +15,13 @@ const FIRST_EDITIONS: usize = 10;
 /// The later editions are reported in this many periods, to show whether disk and memory level off.
 const PERIODS: usize = 4;
 
+/// Publishes `editions` editions of a list of `values` values, and compares the cost of later ones with the first.
 pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
-    let empty = pair.disk_mb()?;
+    let disk_empty = pair.disk_mb()?;
     let cpu_before = pair.cpu_ms(RECIPIENT)?;
     let (_, first_kb) = publish(pair, values, 0)?;
     let receive_ms = pair.cpu_ms(RECIPIENT)? - cpu_before;
-    let one = pair.disk_mb()?;
+    let disk_after_one = pair.disk_mb()?;
 
     pair.restart(RECIPIENT)?;
     let list_ms = time_ms(|| pair.get(RECIPIENT, BLOCK_LIST))?;
@@ -34,15 +35,26 @@ pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) ->
     let (times, sent): (Vec<f64>, Vec<f64>) = later.collect::<Result<_>>()?;
     figures.push(Figure::new("an edition, until it is stored at the recipient", median(times), " ms"));
     figures.push(Figure::new("sent for an edition", median(sent), " kB").beside(first_kb, "for the first"));
-    let ten = pair.disk_mb()?;
+
+    let disk_after_ten = pair.disk_mb()?;
     for (hub, role) in ROLES.iter().enumerate() {
-        let figure = Figure::new(format!("disk for ten editions, {role}"), ten[hub] - empty[hub], " MB");
-        figures.push(figure.beside(one[hub] - empty[hub], "for one"));
+        let figure =
+            Figure::new(format!("disk for ten editions, {role}"), disk_after_ten[hub] - disk_empty[hub], " MB");
+        figures.push(figure.beside(disk_after_one[hub] - disk_empty[hub], "for one"));
     }
     check_block_list(pair, values, FIRST_EDITIONS - 1)?;
 
-    // No restarts from here on: they would hide memory and files that only a restart frees.
+    figures.extend(measure_later_editions(pair, values, editions)?);
+    Ok(figures)
+}
+
+/// Publishes the remaining editions, and reports the peaks of disk and memory for each period.
+///
+/// The hubs are not restarted: that would hide memory and files that only a restart frees.
+fn measure_later_editions(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
     let period = (editions - FIRST_EDITIONS).div_ceil(PERIODS).max(1);
+
+    let mut figures = Vec::new();
     for first in (FIRST_EDITIONS..editions).step_by(period) {
         let last = editions.min(first + period);
         let mut disk_max = [0; 2];
@@ -54,6 +66,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) ->
                 *max = eventually("the disk usage", DEADLINE, || disk::size(&hub.site.data()).map(Some))?.max(*max);
             }
         }
+
         let disk = Figure::new(
             format!("most disk in editions {} to {last}", first + 1),
             disk_max[RECIPIENT] as f64 / 1e6,

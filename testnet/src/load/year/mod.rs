@@ -33,7 +33,8 @@ const GROUPS: [&[YearStage]; 3] = [
     &[YearStage::Pool, YearStage::Situation, YearStage::Edits, YearStage::Pollers, YearStage::Console],
 ];
 
-/// Appends to `results` stage by stage, so that a failure keeps the earlier figures.
+/// Runs the selected stages of the year. Appends to `results` stage by stage, so that a failure keeps the earlier
+/// figures.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -51,9 +52,12 @@ pub(super) fn measure(
         pair.network.stop_all()?;
         Ok(())
     };
-    if let Some(kept) = &options.resume {
-        return run_stages(&Topology::load(kept)?, &GROUPS.concat(), 1);
+
+    if let Some(earlier_run) = &options.resume {
+        return run_stages(&Topology::load(earlier_run)?, &GROUPS.concat(), 1);
     }
+
+    // A first pass at a tenth of the sizes shows how each cost grows.
     let divisors: &[usize] = if options.skip_tenth { &[1] } else { &[10, 1] };
     for divisor in divisors {
         for group in GROUPS.into_iter().filter(|group| group.iter().any(is_wanted)) {
@@ -61,6 +65,7 @@ pub(super) fn measure(
             if directory.exists() {
                 disk::remove(directory)?;
             }
+
             let topology = Topology::create(directory, 2, OFFICERS)?;
             founding::found(&StepReporter::silent(), programs, &topology, None)?;
             topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
@@ -70,6 +75,7 @@ pub(super) fn measure(
     Ok(())
 }
 
+/// Runs one stage, with the sizes of `options` divided by `divisor`.
 fn run_stage(
     story: &StepReporter,
     pair: &mut HubPair<'_>,
@@ -82,6 +88,7 @@ fn run_stage(
     let telemetry = (options.intelmq / divisor).max(1).next_multiple_of(telemetry::BATCH_EVENTS);
     let large = options.large / divisor;
     let constituents = options.pollers / divisor;
+
     let title = match stage {
         YearStage::Feed => format!("{} editions of a feed of {values} values", options.editions),
         YearStage::Telemetry => format!("{telemetry} IntelMQ events"),
@@ -91,6 +98,7 @@ fn run_stage(
         YearStage::Pollers => format!("{constituents} polling constituents"),
         YearStage::Console => format!("The console at {events} events"),
     };
+
     let figures = story.step(&title, || match stage {
         YearStage::Feed => feed::measure(pair, values, options.editions.into()),
         YearStage::Telemetry => telemetry::measure(pair, telemetry),

@@ -19,31 +19,37 @@ const ATTRIBUTES_MAX: usize = 20_000;
 /// Every tenth report is edited and published again this often, and gets a sighting each time.
 const EDITS: usize = 3;
 
+/// Fills both hubs with `count` events, and compares traffic and disk space with the size of their JSON.
 pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     let disk_before = pair.disk_mb()?;
     let cpu_before = [pair.cpu_ms(PUBLISHER)?, pair.cpu_ms(RECIPIENT)?];
     let site = pair.network.hub(PUBLISHER).site;
+
     let json_bytes = Cell::new(0);
-    let counted = |event: String| {
+    let count_bytes = |event: String| {
         json_bytes.set(json_bytes.get() + event.len());
         event
     };
 
     let reports = count.div_ceil(EVENTS_PER_REPORT);
     pair.deliver(reports, |pair| {
-        let report = |rank| counted(events::event(rank, report_attributes(rank, reports), Some("PAP:GREEN")));
+        let report = |rank| count_bytes(events::event(rank, report_attributes(rank, reports), Some("PAP:GREEN")));
         for rank in 0..reports {
             std::thread::sleep(PAUSE);
             pair.runtime.block_on(pair.clients[PUBLISHER].push(report(rank)))?;
         }
         Ok(())
     })?;
+
+    // Every tenth report gets new versions and sightings.
     for edit in 0..EDITS {
         let edited = (0..reports).step_by(10);
         pair.deliver(edited.len(), |pair| edited.into_iter().try_for_each(|rank| republish(pair, rank, edit)))?;
     }
+
+    // The rest of the pool comes from machines.
     telemetry::send(pair, telemetry::BATCH_EVENTS)?;
-    let automated = events::publish(site, reports..count, |number| counted(events::reported(number, 1)));
+    let automated = events::publish(site, reports..count, |number| count_bytes(events::reported(number, 1)));
     pair.deliver(count - reports, |pair| pair.runtime.block_on(automated))?;
     pair.settle()?;
 
@@ -54,6 +60,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
         figures.push(Figure::new(format!("processor time, {role}"), (pair.cpu_ms(hub)? - cpu_before[hub]) / 1e3, " s"));
         figures.push(Figure::new(format!("peak memory, {role}"), pair.peak_mib(hub)?, " MiB"));
     }
+
     let disk = pair.disk_mb()?;
     for (hub, role) in ROLES.iter().enumerate() {
         figures

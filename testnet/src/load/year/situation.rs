@@ -23,17 +23,19 @@ forbid (principal, action == Action::"serve", resource)
 when { resource.originCountry == "EE" };
 "#;
 
+/// Times the situation page after a restart and after a change of policy, and then the first report.
 pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     let hub = pair.network.hub(RECIPIENT);
     accounts::add_staff(hub)?;
     pair.wait_until_idle(PUBLISHER)?;
+
     let start_ms = pair.restart(RECIPIENT)?;
-    let show_page = || {
+    let wait_for_page = || {
         let browser = pair.runtime.block_on(Browser::sign_in(hub))?;
-        let look = || Ok(pair.runtime.block_on(browser.open(get("/")))?.contains(COUNTED).then_some(()));
-        eventually("the situation page", DEADLINE, look)
+        let poll_page = || Ok(pair.runtime.block_on(browser.open(get("/")))?.contains(COUNTED).then_some(()));
+        eventually("the situation page", DEADLINE, poll_page)
     };
-    let after_start_ms = start_ms + time_ms(show_page)?;
+    let after_start_ms = start_ms + time_ms(wait_for_page)?;
 
     let policies = hub.site.directory.join("benchmark-policies");
     std::fs::create_dir(&policies)?;
@@ -41,10 +43,12 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     let adopt = || hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
     // A restarted hub refuses the change until a peer has confirmed its log.
     let adopt_ms = eventually("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))?;
-    let after_policy_ms = adopt_ms + time_ms(show_page)?;
+    let after_policy_ms = adopt_ms + time_ms(wait_for_page)?;
     let peak_mib = pair.peak_mib(RECIPIENT)?;
+
     // A large hub responds with 503 until it has counted.
     let report_ms = time_ms(|| eventually("the first report", DEADLINE, || pair.get(RECIPIENT, "report").map(Some)))?;
+
     Ok(vec![
         Figure::new("start, until the first search", start_ms / 1e3, " s"),
         Figure::new("start, until the situation page", after_start_ms / 1e3, " s").beside(PAGE_S_MAX, "at most"),
