@@ -10,18 +10,18 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: (&str, u64)| {
     let (text, size) = input;
-    if let RequestedRange::Part(range) = headers::wanted(text, size) {
+    if let RequestedRange::Part(range) = headers::parse_range(text, size) {
         assert!(range.start < range.end && range.end <= size);
         let canonical = format!("bytes={}-{}", range.start, range.end - 1);
-        assert_eq!(headers::wanted(&canonical, size), RequestedRange::Part(range));
+        assert_eq!(headers::parse_range(&canonical, size), RequestedRange::Part(range));
     }
-    if let Ok(pairs) = headers::metadata(text) {
+    if let Ok(pairs) = headers::parse_metadata(text) {
         let canonical = pairs.iter().map(|(key, value)| format!("{key} {}", BASE64.encode(value.as_bytes())));
         let canonical = canonical.collect::<Vec<_>>().join(",");
         // Only visible ASCII and tabs reach the parser from a request.
         let is_plain = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
         if is_plain && canonical.len() <= headers::METADATA_BYTES_MAX {
-            assert_eq!(headers::metadata(&canonical), Ok(pairs));
+            assert_eq!(headers::parse_metadata(&canonical), Ok(pairs));
         }
     }
     let name = headers::safe_file_name(text);

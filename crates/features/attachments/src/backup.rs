@@ -44,26 +44,30 @@ pub fn remember(store: &Store, backups: &Path) -> Result<(), StoreError> {
 /// Copies this hub's own content from `directory` to `backups`, and deletes destroyed content there. Call this after backing up the
 /// store, so that every manifest in that backup has its content.
 pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<AttachmentBackupStats, StoreError> {
-    let _turn = ONE_AT_A_TIME.lock();
+    let _guard = ONE_AT_A_TIME.lock();
     let folder = backups.join(FOLDER);
-    let mut copied = AttachmentBackupStats::default();
-    let own = own_files(directory)?;
-    if !own.is_empty() {
+    let mut stats = AttachmentBackupStats::default();
+
+    let own_ids = own_files(directory)?;
+    if !own_ids.is_empty() {
         remember(store, backups)?;
     }
-    for id in &own {
-        copied.new_bytes += copy(directory, &folder, id)?;
+    for id in &own_ids {
+        stats.new_bytes += copy(directory, &folder, id)?;
     }
+
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
     for id in own_files(&folder)? {
         let path = FileStage::Own.path(&folder, &id);
         if standing(store, &id)? == ManifestStatus::Destroyed {
             delete(&folder, &id).map_err(at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
-            (copied.files, copied.bytes) = (copied.files + 1, copied.bytes + metadata.len());
+            stats.files += 1;
+            stats.bytes += metadata.len();
         }
     }
-    Ok(copied)
+
+    Ok(stats)
 }
 
 /// Restores content from a backup directory into `directory`, keeping existing files.
@@ -95,35 +99,44 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         metadata => metadata.map_err(at(&source))?.len(),
     };
+
     // A truncated source must not replace a complete copy.
-    if fs::metadata(&target).is_ok_and(|there| there.len() >= bytes) {
+    if fs::metadata(&target).is_ok_and(|existing| existing.len() >= bytes) {
         return Ok(0);
     }
-    let new = target.with_extension("new");
-    let write = || {
-        file::create_directory(to)?;
-        file::remove(&new)?;
-        // Hard links fail across file systems, so fall back to copying.
-        if fs::hard_link(&source, &new).is_err() {
-            fs::copy(&source, &new)?;
-            File::open(&new)?.sync_all()?;
-        }
-        fs::rename(&new, &target)?;
-        file::sync_parent(&target)
+
+    let temporary = target.with_extension("new");
+    let result = file::create_directory(to).and_then(|()| copy_atomically(&source, &temporary, &target));
+    let Err(error) = result else {
+        return Ok(bytes);
     };
-    match write() {
-        Ok(()) => Ok(bytes),
-        Err(error) => {
-            // Remove the partial file, in case the disk is full.
-            let _ = file::remove(&new);
-            if source.exists() { Err(at(&target)(error)) } else { Ok(0) }
-        }
+
+    // Remove the partial file, in case the disk is full.
+    let _ = file::remove(&temporary);
+
+    // An attachment that was deleted during the copy is not an error.
+    if source.exists() { Err(at(&target)(error)) } else { Ok(0) }
+}
+
+/// Links or copies `source` to `temporary`, then durably renames that to `target`.
+fn copy_atomically(source: &Path, temporary: &Path, target: &Path) -> io::Result<()> {
+    file::remove(temporary)?;
+
+    // Hard links fail across file systems, so fall back to copying.
+    if fs::hard_link(source, temporary).is_err() {
+        fs::copy(source, temporary)?;
+        File::open(temporary)?.sync_all()?;
     }
+
+    fs::rename(temporary, target)?;
+    file::sync_parent(target)
 }
 
 fn delete(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
     let path = FileStage::Own.path(folder, id);
-    if file::remove(&path.with_extension("new"))? | file::remove(&path)? { file::sync_parent(&path) } else { Ok(()) }
+    let had_temporary = file::remove(&path.with_extension("new"))?;
+    let had_file = file::remove(&path)?;
+    if had_temporary || had_file { file::sync_parent(&path) } else { Ok(()) }
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> StoreError {

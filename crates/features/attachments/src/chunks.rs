@@ -107,33 +107,34 @@ impl ChunkCipher {
     }
 
     /// Turns a filled [`buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
-    pub(crate) fn seal(&self, place: ChunkPosition, buffer: &mut Vec<u8>) -> io::Result<()> {
-        self.seal_with(random_bytes().map_err(io::Error::other)?, place, buffer)
+    pub(crate) fn seal(&self, position: ChunkPosition, buffer: &mut Vec<u8>) -> io::Result<()> {
+        self.seal_with(random_bytes().map_err(io::Error::other)?, position, buffer)
     }
 
     pub(crate) fn seal_with(
         &self,
         nonce: [u8; NONCE_BYTES],
-        place: ChunkPosition,
+        position: ChunkPosition,
         buffer: &mut Vec<u8>,
     ) -> io::Result<()> {
         let failed = || io::Error::other("cannot encrypt a chunk");
         let (front, content) = buffer.split_first_chunk_mut::<NONCE_BYTES>().ok_or_else(failed)?;
         *front = nonce;
-        let sealed = self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), self.aad(place), content);
+        let sealed =
+            self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), self.aad(position), content);
         buffer.extend_from_slice(sealed.map_err(|_| failed())?.as_ref());
         Ok(())
     }
 
     /// Decrypts in place and returns the plaintext's range in `sealed`, or `None` if authentication fails.
-    pub(crate) fn open(&self, place: ChunkPosition, sealed: &mut [u8]) -> Option<Range<usize>> {
+    pub(crate) fn open(&self, position: ChunkPosition, sealed: &mut [u8]) -> Option<Range<usize>> {
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
-        let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.aad(place), rest).ok()?;
+        let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.aad(position), rest).ok()?;
         Some(NONCE_BYTES..NONCE_BYTES + content.len())
     }
 
-    fn aad(&self, place: ChunkPosition) -> Aad<Vec<u8>> {
-        Aad::from(match place {
+    fn aad(&self, position: ChunkPosition) -> Aad<Vec<u8>> {
+        Aad::from(match position {
             ChunkPosition::Chunk(number) => {
                 let is_last = number == self.layout.count() - 1;
                 ATTACHMENT.message(&[&self.id.0, &number.to_be_bytes(), &[u8::from(is_last)]])

@@ -17,13 +17,13 @@ pub struct AttachmentsConfig {
     /// Where content is kept; by default `attachments` in the data directory.
     pub directory: Option<PathBuf>,
     /// Maximum total size of uploaded and fetched content.
-    #[serde(deserialize_with = "bytes")]
+    #[serde(deserialize_with = "deserialize_bytes")]
     pub bytes_max: u64,
     /// Disk space that attachments must leave free, so that the log can always be written.
-    #[serde(deserialize_with = "bytes")]
+    #[serde(deserialize_with = "deserialize_bytes")]
     pub free_bytes_min: u64,
     /// Combined rate limit for serving other hubs, in bytes per second. Unlimited if absent.
-    #[serde(deserialize_with = "rate")]
+    #[serde(deserialize_with = "deserialize_rate")]
     pub bytes_per_s: Option<u64>,
     /// Kinds that are fetched as soon as their manifest arrives.
     pub prefetch: Vec<AttachmentKind>,
@@ -49,7 +49,7 @@ enum ByteSizeSetting {
     Text(String),
 }
 
-fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+fn deserialize_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = match ByteSizeSetting::deserialize(deserializer)? {
         ByteSizeSetting::Bytes(bytes) => return Ok(bytes),
         ByteSizeSetting::Text(text) => text,
@@ -60,8 +60,8 @@ fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     UNITS.into_iter().find_map(in_unit).ok_or_else(invalid)
 }
 
-fn rate<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    match bytes(deserializer)? {
+fn deserialize_rate<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    match deserialize_bytes(deserializer)? {
         rate if rate >= BYTES_PER_S_MIN => Ok(Some(rate)),
         _ => {
             Err(D::Error::custom(format!("the lowest rate is {}KiB; leave it out for no limit", BYTES_PER_S_MIN >> 10)))

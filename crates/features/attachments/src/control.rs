@@ -134,7 +134,7 @@ async fn list(State(service): Service, Params(query): Params<AttachmentQuery>) -
     let listed = service.read(move |attachments, reader| {
         let all = attachments.list(reader, selection)?;
         let next = (all.len() > limit).then(|| skip.saturating_add(limit));
-        let attachments = all.into_iter().take(limit).map(|one| attachments.summary(one)).collect();
+        let attachments = all.into_iter().take(limit).map(|status| attachments.summary(status)).collect();
         Ok(AttachmentList { attachments, next })
     });
     Ok(Json(listed.await?))
@@ -185,9 +185,9 @@ async fn append(
     Params(AppendQuery { offset }): Params<AppendQuery>,
     body: Body,
 ) -> ApiResult<UploadProgress> {
-    let by = Uploader::Operator(caller.uid);
+    let uploader = Uploader::Operator(caller.uid);
     let id = uuid(&id)?;
-    Ok(Json(service.attachments.uploads().append(by, &id, offset, body.into_data_stream()).await?.into()))
+    Ok(Json(service.attachments.uploads().append(uploader, &id, offset, body.into_data_stream()).await?.into()))
 }
 
 async fn plan(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<PublishResponse> {

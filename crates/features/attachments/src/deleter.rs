@@ -55,7 +55,8 @@ impl GradualDeleter {
 
 /// Whether a large file is safe to truncate: no backup has a hard link to it, and no reader holds a shared lock.
 fn may_shrink(file: &File) -> bool {
-    file.metadata().is_ok_and(|it| it.nlink() == 0 && it.len() > STEP_BYTES) && file.try_lock().is_ok()
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0 && metadata.len() > STEP_BYTES)
+        && file.try_lock().is_ok()
 }
 
 fn shrink_all(mut files: MutexGuard<'_, VecDeque<File>>) {

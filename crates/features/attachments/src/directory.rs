@@ -60,17 +60,21 @@ pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, FileStage)>
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    let parse = |name: &str| {
-        let (id, extension) = name.split_once('.')?;
-        let id = ObjectUuid::parse_hyphenated(id).ok().filter(|uuid| uuid.hyphenated() == id)?;
-        Some((id, FileStage::ALL.into_iter().find(|it| it.name() == extension)?))
-    };
+
     let mut files = Vec::new();
     for entry in entries {
-        files.extend(entry?.file_name().to_str().and_then(parse));
+        files.extend(entry?.file_name().to_str().and_then(parse_file_name));
     }
     files.sort_unstable();
     Ok(files)
+}
+
+/// Parses `<uuid>.<stage>`. The UUID must be spelt exactly as [`FileStage::path`] writes it.
+fn parse_file_name(name: &str) -> Option<(ObjectUuid, FileStage)> {
+    let (stem, extension) = name.split_once('.')?;
+    let id = ObjectUuid::parse_hyphenated(stem).ok().filter(|uuid| uuid.hyphenated() == stem)?;
+    let stage = FileStage::ALL.into_iter().find(|stage| stage.name() == extension)?;
+    Some((id, stage))
 }
 
 /// One file in the directory, with its reserved space.
@@ -103,10 +107,13 @@ impl FileEntry {
         let path = kind.path(directory, &id);
         let metadata = fs::metadata(&path)?;
         let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.synced()?)));
-        let (room, stored) = header.map_or((metadata.len(), 0), |(layout, synced)| {
-            let stored = if kind.is_complete() { layout.size() } else { layout.bytes_before(synced) };
-            (file::length(layout, layout.count()), stored)
-        });
+        let (room, stored) = match header {
+            Ok((layout, synced)) => {
+                let stored = if kind.is_complete() { layout.size() } else { layout.bytes_before(synced) };
+                (file::length(layout, layout.count()), stored)
+            }
+            Err(_) => (metadata.len(), 0),
+        };
         Ok(Self { id, kind, room, stored: Arc::new(AtomicU64::new(stored)), used: metadata.modified()? })
     }
 }
@@ -197,31 +204,38 @@ impl AttachmentDirectory {
     /// Creates the file for an upload or fetch, evicting the least recently used copies if that frees enough space.
     pub(crate) fn reserve(
         &self,
-        (id, kind): (ObjectUuid, FileStage),
+        (id, stage): (ObjectUuid, FileStage),
         layout: ChunkLayout,
         is_held: LegalHoldCheck<'_>,
     ) -> Result<FileEntry, ServiceError> {
         self.with_index(|index| {
-            let room = file::length(layout, layout.count());
+            let reserved_bytes = file::length(layout, layout.count());
             file::create_directory(&self.path).map_err(|error| self.error(error))?;
-            let over_limit = index.values().map(|item| item.room).fold(room, u64::saturating_add);
-            let over_limit = over_limit.saturating_sub(self.bytes_max);
-            let incomplete = index.values().filter(|item| !item.kind.is_complete());
-            let to_come =
-                incomplete.map(|item| item.room.saturating_sub(item.stored())).fold(room, u64::saturating_add);
-            let over_disk = self.shortfall(to_come).map_err(|error| self.error(error))?;
-            let (copies, freed) = least_used(index, over_limit.max(over_disk), is_held)?;
-            if freed < over_limit.max(over_disk) {
-                return Err(self.no_room(room, freed < over_limit));
+
+            // The file must fit both in the quota and on the disk, where incomplete files will still grow.
+            let total_reserved = index.values().map(|item| item.room).fold(reserved_bytes, u64::saturating_add);
+            let over_quota = total_reserved.saturating_sub(self.bytes_max);
+            let bytes_to_write = count_unwritten_bytes(index).saturating_add(reserved_bytes);
+            let over_disk = self.shortfall(bytes_to_write).map_err(|error| self.error(error))?;
+
+            // Evict nothing unless that frees enough.
+            let bytes_to_free = over_quota.max(over_disk);
+            let (copies, freeable_bytes) = least_used(index, bytes_to_free, is_held)?;
+            if freeable_bytes < bytes_to_free {
+                let is_over_quota = freeable_bytes < over_quota;
+                return Err(self.no_room(reserved_bytes, is_over_quota));
             }
             self.evict(index, &copies)?;
-            let path = kind.path(&self.path, &id);
+
+            let path = stage.path(&self.path, &id);
             if let Err(error) = ContentFile::create(&path, layout) {
                 // A leftover file would block the next attempt.
                 let _ = file::remove(&path);
                 return Err(self.error(error));
             }
-            let item = FileEntry { id, kind, room, stored: Arc::default(), used: SystemTime::now() };
+
+            let item =
+                FileEntry { id, kind: stage, room: reserved_bytes, stored: Arc::default(), used: SystemTime::now() };
             index.insert(id, item.clone());
             Ok(item)
         })
@@ -254,7 +268,8 @@ impl AttachmentDirectory {
             let kind = if current.kind.is_own() { FileStage::Own } else { FileStage::Copy };
             let path = kind.path(&self.path, &item.id);
             fs::rename(current.kind.path(&self.path, &item.id), &path).map_err(|error| self.error(error))?;
-            (current.kind, current.used) = (kind, SystemTime::now());
+            current.kind = kind;
+            current.used = SystemTime::now();
             file::sync_parent(&path).map_err(|error| self.error(error))
         })
     }
@@ -336,6 +351,12 @@ impl AttachmentDirectory {
     }
 }
 
+/// Returns how many bytes the incomplete files have reserved but not yet written.
+fn count_unwritten_bytes(index: &FileIndex) -> u64 {
+    let incomplete = index.values().filter(|item| !item.kind.is_complete());
+    incomplete.map(|item| item.room.saturating_sub(item.stored())).fold(0, u64::saturating_add)
+}
+
 /// Selects the least recently used copies to free `bytes`, skipping legal holds. Returns them and their total size.
 fn least_used(
     index: &FileIndex,
@@ -344,6 +365,7 @@ fn least_used(
 ) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
     let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == FileStage::Copy));
     copies.sort_by_key(|item| item.used);
+
     let mut chosen = Vec::new();
     let mut freed = 0;
     for item in copies {

@@ -41,6 +41,7 @@ impl OpenedAttachment {
             Err(error) if !is_damage(&error) => return Err(directory.error(error)),
             _ => return Err(damaged(&context, &manifest, item.kind, "its header")),
         };
+
         let cipher = ChunkCipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
         directory.touch(&item.id);
         Ok(Self { manifest, context, kind: item.kind, file, cipher })
@@ -54,6 +55,7 @@ impl OpenedAttachment {
         let end = range.end.min(self.manifest.size);
         let content = Arc::new(self);
         let numbers = if start < end { start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES) } else { 0..0 };
+
         let read = move |number: u64| {
             let content = content.clone();
             let reading = cresset_tasks::spawn_blocking(move || {
@@ -70,6 +72,7 @@ impl OpenedAttachment {
         if self.context.manifests.live(&self.manifest.id)?.is_none() {
             return Err(ServiceError::not_found_text("the attachment was withdrawn"));
         }
+
         let mut chunk = match self.file.chunk(number) {
             Err(error) if !is_damage(&error) => return Err(self.context.directory.error(error)),
             chunk => chunk.unwrap_or_default(),
@@ -96,8 +99,8 @@ impl OpenedAttachment {
 
 /// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
 fn damaged(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
-    let is_free = kind == FileStage::Copy && context.is_held(&manifest.id) == Ok(false);
-    let hint = if is_free && context.directory.remove(&manifest.id).is_ok() {
+    let may_delete = kind == FileStage::Copy && context.is_held(&manifest.id) == Ok(false);
+    let hint = if may_delete && context.directory.remove(&manifest.id).is_ok() {
         "the damaged copy was deleted; fetch it again"
     } else {
         "check the disk; backups keep this hub's own attachments in attachments/"

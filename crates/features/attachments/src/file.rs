@@ -71,10 +71,13 @@ impl ContentFile {
         if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             return Err(io::ErrorKind::NotFound.into());
         }
+
         let magic = word(&file, 0)?;
         let size = u64::from_be_bytes(word(&file, SIZE_AT)?);
-        let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged");
-        Ok(Self { file, layout: ChunkLayout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })
+        match ChunkLayout::of(size) {
+            Some(layout) if magic == MAGIC => Ok(Self { file, layout }),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged")),
+        }
     }
 
     /// Returns the number of chunks known to be synced. The file may contain more.
@@ -120,12 +123,14 @@ impl ContentFile {
             // The file was truncated externally, so verify all chunks again.
             chunks = 0;
         }
+
         while chunks < self.layout.count()
             && bytes >= length(self.layout, chunks + 1)
             && keep(chunks, self.chunk(chunks)?)?
         {
             chunks += 1;
         }
+
         self.truncate(chunks)?;
         Ok(chunks)
     }
@@ -166,6 +171,8 @@ impl ContentFile {
 
     fn read_direct(&self, at: u64, bytes: usize) -> Option<Bytes> {
         fcntl_setfl(&self.file, OFlags::DIRECT).ok()?;
+
+        // Read the whole blocks that cover the range, into a part of the buffer that starts at a block boundary.
         let before = (at % BLOCK_BYTES as u64) as usize;
         let blocks = (before + bytes).next_multiple_of(BLOCK_BYTES);
         let mut buffer = vec![0; blocks + BLOCK_BYTES];

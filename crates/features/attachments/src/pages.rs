@@ -151,7 +151,7 @@ impl AttachmentRow {
         country.map_or_else(|| "Not named".to_owned(), text::country)
     }
 
-    fn state(&self) -> (&'static str, &'static str) {
+    fn state_badge(&self) -> (&'static str, &'static str) {
         match self.summary.state {
             ContentState::Here => ("ok", "At this hub"),
             ContentState::Absent => ("idle", "At its origin"),
@@ -166,7 +166,7 @@ impl AttachmentRow {
         self.summary.state.name() == state
     }
 
-    fn progress(&self) -> String {
+    fn format_progress(&self) -> String {
         format!("{} of {}", size(self.summary.bytes_here), self.size())
     }
 

@@ -50,10 +50,11 @@ impl AttachmentServer {
         if !log.writer.status().gate_open {
             return Err(RequestRejection::Busy);
         }
+
         let membership = log.membership.snapshot();
         let record = self.context.manifests.live(&id).map_err(failed)?;
-        let is_served =
-            record.is_some_and(|it| it.origin == log.me && it.retain_until.is_none_or(|end| end > log.now()));
+        let is_served = record
+            .is_some_and(|record| record.origin == log.me && record.retain_until.is_none_or(|end| end > log.now()));
         let is_logged = self.logged.lock().contains(&(id, hub));
         if !is_served
             || !membership.may_receive(&hub)
@@ -61,6 +62,7 @@ impl AttachmentServer {
         {
             return Err(RequestRejection::NotFound);
         }
+
         log.may_release().map_err(|_| RequestRejection::Busy)
     }
 
@@ -74,6 +76,7 @@ impl AttachmentServer {
             self.authorise(hub, object)?;
             self.context.log.log_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| RequestRejection::Busy)
         })?;
+
         let mut logged = self.logged.lock();
         if logged.len() >= LOGGED_MAX {
             logged.clear();
@@ -118,12 +121,16 @@ impl AttachmentServer {
         self.context.log.urgency.stand_aside().await;
         let server = self.clone();
         let bytes = spawn_blocking(move || server.read(hub, id, piece)).await.map_err(failed)??;
+
         let wait = self.take_turn(bytes.len())?;
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
+
+            // The attachment may have been withdrawn during the wait.
             let server = self.clone();
             spawn_blocking(move || server.authorise(hub, id)).await.map_err(failed)??;
         }
+
         if piece != AttachmentPiece::Digests {
             self.context.served_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }

@@ -71,16 +71,18 @@ impl AttachmentService {
         let reader = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE);
         let terms = Vec::from_iter(selection.about.map(|about| vec![SearchTerm::Element(about)]));
         let query = Query { terms, ..Query::default() };
+
         let mut handles = Vec::new();
         for listed in reader.list(&query) {
             // Skip the `about` object itself, which matches because an attachment is also indexed under its own UUID.
             handles.extend(Some(listed?.handle).filter(|handle| Some(handle.object.uuid) != selection.about));
         }
         handles.sort_by_key(|handle| Reverse((handle.stored, handle.object.uuid)));
+
         let mut listed = Vec::new();
         for handle in handles.iter().skip(selection.skip).take(selection.limit) {
-            if let Some(shown) = reader.manifest(handle)? {
-                listed.push(self.describe(handle, shown)?);
+            if let Some(authorised) = reader.manifest(handle)? {
+                listed.push(self.describe(handle, authorised)?);
             }
         }
         Ok(listed)
@@ -88,32 +90,32 @@ impl AttachmentService {
 
     /// One attachment, with the progress of its fetch.
     pub fn status(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
-        let (handle, shown) = self.find(reader, id)?;
-        self.describe(&handle, shown)
+        let (handle, authorised) = self.find(reader, id)?;
+        self.describe(&handle, authorised)
     }
 
     /// Starts or resumes fetching the content, unless it is already stored or being fetched. Does not wait for the fetch.
     ///
     /// Fails if the key is withheld, if this hub is the origin and has lost the file, or if there is too little disk space.
     pub fn fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
-        let (handle, shown) = self.find(reader, id)?;
-        match self.availability(&handle, &shown)? {
+        let (handle, authorised) = self.find(reader, id)?;
+        match self.availability(&handle, &authorised)? {
             ContentAvailability::Here | ContentAvailability::Fetching { .. } => {}
             ContentAvailability::Absent | ContentAvailability::Failed { .. } => {
-                self.fetches.begin(*id, shown.manifest.size)?
+                self.fetches.begin(*id, authorised.manifest.size)?
             }
             other => return Err(unavailable(&other)),
         }
-        self.describe(&handle, shown)
+        self.describe(&handle, authorised)
     }
 
     /// Opens content that is [here](ContentAvailability::Here). Fails as [busy](cresset_hub::error::ErrorKind::Busy) if it is not fetched yet, and
     /// starts no fetch.
     pub fn open(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<OpenedAttachment, ServiceError> {
-        let (handle, shown) = self.find(reader, id)?;
-        match (self.availability(&handle, &shown)?, self.context.directory.find(id)?, shown.key) {
+        let (handle, authorised) = self.find(reader, id)?;
+        match (self.availability(&handle, &authorised)?, self.context.directory.find(id)?, authorised.key) {
             (ContentAvailability::Here, Some(item), Some(key)) => {
-                OpenedAttachment::open(self.context.clone(), &item, shown.manifest, &key)
+                OpenedAttachment::open(self.context.clone(), &item, authorised.manifest, &key)
             }
             (other, ..) => Err(unavailable(&other)),
         }
@@ -130,6 +132,7 @@ impl AttachmentService {
                 ServiceError::usage("this hub is the origin of the attachment, and other hubs fetch it from here");
             return Err(error.hint("use `cresset withdraw` to withdraw the attachment"));
         }
+
         let kind = self.context.directory.find(id)?.map(|item| item.kind);
         if kind == Some(FileStage::Copy) && self.context.is_held(id)? {
             return Err(
@@ -172,22 +175,22 @@ impl AttachmentService {
         self.context.require_writer()?;
         let not_found = || ServiceError::not_found_text("this hub has no such attachment");
         let handle = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE).current(id)?.ok_or_else(not_found)?;
-        let shown = reader.manifest(&handle)?.ok_or_else(not_found)?;
-        Ok((handle, shown))
+        let authorised = reader.manifest(&handle)?.ok_or_else(not_found)?;
+        Ok((handle, authorised))
     }
 
-    fn describe(&self, handle: &ObjectHandle, shown: AuthorisedManifest) -> Result<Attachment, ServiceError> {
-        let availability = self.availability(handle, &shown)?;
-        let origin = (!shown.is_anonymous).then_some(handle.origin);
-        Ok(Attachment { manifest: shown.manifest, origin, stored_at: handle.stored, availability })
+    fn describe(&self, handle: &ObjectHandle, authorised: AuthorisedManifest) -> Result<Attachment, ServiceError> {
+        let availability = self.availability(handle, &authorised)?;
+        let origin = (!authorised.is_anonymous).then_some(handle.origin);
+        Ok(Attachment { manifest: authorised.manifest, origin, stored_at: handle.stored, availability })
     }
 
     fn availability(
         &self,
         handle: &ObjectHandle,
-        shown: &AuthorisedManifest,
+        authorised: &AuthorisedManifest,
     ) -> Result<ContentAvailability, ServiceError> {
-        if shown.key.is_none() {
+        if authorised.key.is_none() {
             return Ok(ContentAvailability::Withheld);
         }
         let is_own = handle.origin == self.context.log.me;
@@ -212,8 +215,9 @@ impl HubFeature for AttachmentService {
             tasks.spawn_boxed(self.upkeep.clone().follow_removals());
             tasks.spawn_boxed(self.upkeep.clone().follow_arrivals());
             tasks.spawn_boxed(self.upkeep.clone().run_periodic_maintenance());
+
             // If a task panics, exit and so stop the node: erasure must not stop unnoticed.
-            while !matches!(stop.run_until_cancelled(tasks.join_next()).await, None | Some(None | Some(Err(_)))) {}
+            while let Some(Some(Ok(()))) = stop.run_until_cancelled(tasks.join_next()).await {}
             self.uploads.stop.cancel();
             tasks.shutdown().await;
         }

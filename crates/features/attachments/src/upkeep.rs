@@ -74,24 +74,26 @@ impl AttachmentMaintenance {
         fetches.and(uploads).and(relieved).and(swept)
     }
 
-    /// Finds this hub's attachments whose file is missing. With `reads`, also verifies each file against its manifest.
-    pub(crate) fn check(&self, reads: bool) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
+    /// Finds this hub's attachments whose file is missing. With `verifies_content`, also verifies each file against its manifest.
+    pub(crate) fn check(&self, verifies_content: bool) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
         let AttachmentContext { manifests, directory, log, .. } = &*self.context;
         let own = manifests.all()?.into_iter().filter(|record| record.origin == log.me);
-        let mut found = Vec::new();
+
+        let mut damaged = Vec::new();
         for id in own.map(|record| record.object.uuid) {
             let file = ContentFile::open(&FileStage::Own.path(&directory.path, &id), false);
             let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
             // The manifest may have been destroyed since the scan.
-            let stored = if is_missing || reads { self.context.stored(&id)? } else { None };
+            let stored = if is_missing || verifies_content { self.context.stored(&id)? } else { None };
             let Some(StoredManifest { manifest, .. }) = stored else { continue };
             if !file.and_then(|file| self.matches(&file, &manifest)).unwrap_or(false) {
-                found.push((id, if is_missing { ContentDamage::Missing } else { ContentDamage::Wrong }));
+                damaged.push((id, if is_missing { ContentDamage::Missing } else { ContentDamage::Wrong }));
             }
         }
-        let missing = found.iter().filter(|(_, damage)| *damage == ContentDamage::Missing).count();
+
+        let missing = damaged.iter().filter(|(_, damage)| *damage == ContentDamage::Missing).count();
         self.missing.store(missing as u64, Ordering::Relaxed);
-        Ok(found)
+        Ok(damaged)
     }
 
     fn matches(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {
@@ -110,8 +112,8 @@ impl AttachmentMaintenance {
 
     /// Cancels the fetch or deletes the files, as the manifest's status requires.
     fn settle(&self, id: &ObjectUuid) -> Result<ManifestStatus, ServiceError> {
-        let standing = self.context.manifests.standing(id)?;
-        match standing {
+        let status = self.context.manifests.standing(id)?;
+        match status {
             ManifestStatus::Live | ManifestStatus::Unknown => {}
             // Cancel only an unfinished fetch. Complete content is kept until its manifest is destroyed.
             ManifestStatus::Withdrawn => {
@@ -128,41 +130,56 @@ impl AttachmentMaintenance {
                 }
             }
         }
-        Ok(standing)
+        Ok(status)
     }
 
     /// Checks every file against its manifest's status, because a restore can bring back any file, and deletes orphans.
     fn sweep(&self) -> Result<(), ServiceError> {
-        let AttachmentContext { directory, log, publisher, storage, .. } = &*self.context;
+        let AttachmentContext { directory, publisher, storage, .. } = &*self.context;
         let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
+
+        // A publication that waits to be sent has no manifest in the catalogue yet.
         let holds = publisher.held()?.into_iter().flat_map(|(_, held)| held.objects);
         let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
+
         let mut orphans = BTreeSet::new();
         for item in directory.items()? {
             if self.settle(&item.id)? != ManifestStatus::Unknown || on_hold.contains(&item.id) {
                 continue;
             }
+
             match item.kind {
                 FileStage::Upload => {}
                 FileStage::Partial | FileStage::Copy => drop(self.fetches.discard(&item.id)?),
                 FileStage::Own => {
-                    let name = item.id.to_string();
-                    let now = log.now().0;
-                    match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
-                        Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => {
-                            backup::erase(storage, &item.id)?;
-                            directory.remove(&item.id)?;
-                        }
-                        Some(_) => {}
-                        None => orphaned_since.set(&name, &now.to_be_bytes())?,
-                    }
-                    orphans.insert(name);
+                    self.expire_orphan(&item.id)?;
+                    orphans.insert(item.id.to_string());
                 }
             }
         }
+
+        // Forget the files that are gone, or have a manifest again.
         let former = orphaned_since.names("")?.into_iter().filter(|name| !orphans.contains(name));
         let removals: Vec<_> = former.map(|name| (name, None)).collect();
         if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.apply(removals)?) }
+    }
+
+    /// Records when a file of this hub was first found without a manifest, and deletes it [`ORPHAN_KEPT_S`] later.
+    fn expire_orphan(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
+        let AttachmentContext { directory, log, storage, .. } = &*self.context;
+        let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
+        let name = id.to_string();
+        let now = log.now().0;
+
+        match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
+            Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => {
+                backup::erase(storage, id)?;
+                directory.remove(id)?;
+            }
+            Some(_) => {}
+            None => orphaned_since.set(&name, &now.to_be_bytes())?,
+        }
+        Ok(())
     }
 
     fn prefetch(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
@@ -171,8 +188,10 @@ impl AttachmentMaintenance {
         if record.origin == log.me || record.stored.0.saturating_add(PREFETCH_AGE_MAX_S) <= log.now().0 {
             return Ok(());
         }
-        let is_wanted =
-            |it: &StoredManifest| it.has_key && self.context.config.prefetch.contains(&it.manifest.description.kind);
+
+        let is_wanted = |candidate: &StoredManifest| {
+            candidate.has_key && self.context.config.prefetch.contains(&candidate.manifest.description.kind)
+        };
         let Some(stored) = self.context.stored(&id)?.filter(is_wanted) else { return Ok(()) };
         match self.fetches.begin(id, stored.manifest.size) {
             // A file that does not fit must not block later prefetches.
@@ -180,7 +199,7 @@ impl AttachmentMaintenance {
                 tracing::warn!(object = %id.hyphenated(), %error, "cannot prefetch an attachment");
                 Ok(())
             }
-            begun => begun,
+            result => result,
         }
     }
 }

@@ -59,20 +59,28 @@ impl ChunkWriter {
         if self.jobs.len() >= JOBS_MAX {
             self.settle_oldest().await?;
         }
+
+        // Sync early if the disk is idle. Otherwise wait for the running sync only when too much is unsynced.
         let is_idle = self.syncing.as_ref().is_none_or(BlockingTask::is_finished);
-        if self.written >= self.synced + if is_idle { CHUNKS_PER_SYNC_MIN } else { CHUNKS_PER_SYNC_MAX } {
+        let threshold = if is_idle { CHUNKS_PER_SYNC_MIN } else { CHUNKS_PER_SYNC_MAX };
+        if self.written >= self.synced + threshold {
             self.await_sync().await?;
-            let directory = self.directory.clone();
-            let file = self.file.clone();
-            let chunks = self.synced..self.written;
-            self.synced = chunks.end;
-            self.syncing = Some(spawn_blocking(move || {
-                file.sync(chunks.end)?;
-                file.uncache(chunks);
-                directory.check_margin()
-            }));
+            self.start_sync();
         }
         Ok(())
+    }
+
+    /// Syncs the written chunks in the background, and then checks the free disk space.
+    fn start_sync(&mut self) {
+        let directory = self.directory.clone();
+        let file = self.file.clone();
+        let chunks = self.synced..self.written;
+        self.synced = chunks.end;
+        self.syncing = Some(spawn_blocking(move || {
+            file.sync(chunks.end)?;
+            file.uncache(chunks);
+            directory.check_margin()
+        }));
     }
 
     /// Waits for all chunks and syncs them. Returns how many the file has.
@@ -105,7 +113,8 @@ impl ChunkWriter {
         let outcome = syncing.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         if outcome.is_err() {
             // Record nothing more as synced, so that these chunks are verified on resume.
-            (self.has_gap, self.synced) = (true, self.written);
+            self.has_gap = true;
+            self.synced = self.written;
         }
         outcome
     }

@@ -100,57 +100,97 @@ fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
     names.map(|name: String| AttachmentKind::from_name(&name).unwrap_or_default())
 }
 
+/// Uploads a file to the hub, then publishes it or saves its release plan.
 pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Output) -> CommandResult {
     let path = arguments.file.as_path();
-    let at = |source| CommandError::file(path, source);
-    // Check before opening, because opening a pipe blocks until it has a writer.
-    if !fs::metadata(path).map_err(at)?.is_file() {
-        let hint = "save a stream to a file, and pack a directory with tar";
-        return Err(CommandError::input(path, "it is not a regular file", hint));
+    let file_error = |source| CommandError::file(path, source);
+    let file = open_regular_file(path)?;
+    let request = new_upload(arguments, &file.metadata().map_err(file_error)?)?;
+    if let Some(about) = &request.description.about {
+        require_object(client, about)?;
     }
-    let file = File::open(path).map_err(at)?;
-    let new = new_upload(arguments, &file.metadata().map_err(at)?)?;
-    new.description.about.iter().try_for_each(|about| require_object(client, about))?;
+
     if arguments.dry_run {
-        return Ok(report(&client.post(&format!("{UPLOADS}/dry-run"), &new)?, output));
+        let response = client.post(&format!("{UPLOADS}/dry-run"), &request)?;
+        return Ok(report(&response, output));
     }
-    let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
-    let upload: UploadProgress = client.post(UPLOADS, &new)?;
+
+    let approved_plan = match &arguments.plan {
+        Some(plan_path) => Some(files::read(plan_path, PLAN_FILE_BYTES_MAX)?),
+        None => None,
+    };
+
+    // The hub resumes an earlier upload of the same request. A plan is only valid for the upload it was made from.
+    let upload: UploadProgress = client.post(UPLOADS, &request)?;
     let id = &upload.id;
     let target = format!("{UPLOADS}/{id}");
-    if plan.is_some() && upload.offset == 0 {
+    if approved_plan.is_some() && upload.offset == 0 {
         client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         let hint = "give the same file and options as with --plan-out, within a day";
         return Err(CommandError::input(path, "the hub has no upload of this file that matches the plan", hint));
     }
+
     note_resuming(output, upload.offset, upload.size);
-    let resume =
+    let resume_hint =
         format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload.");
-    let sent = send(client, path, &file, &upload).inspect_err(|_| note(output, &resume))?;
-    if sent != new.size || Some(fingerprint(&file.metadata().map_err(at)?)) != new.fingerprint {
+    let stored_bytes = send(client, path, &file, &upload).inspect_err(|_| note(output, &resume_hint))?;
+
+    // A write during the upload could leave the hub with a mix of old and new content.
+    let has_changed =
+        stored_bytes != request.size || Some(fingerprint(&file.metadata().map_err(file_error)?)) != request.fingerprint;
+    if has_changed {
         client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         return Err(CommandError::input(path, "it changed while it was read", "add it again when it is complete"));
     }
-    let Some(plan_out) = &arguments.plan_out else {
-        let plan = Cursor::new(plan.unwrap_or_default());
-        let answer = client.send(&format!("{target}/finish"), QueryStringBuilder::default(), plan);
-        let kept = format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it.");
-        return Ok(report(&answer.inspect_err(|_| note(output, &kept))?, output));
-    };
-    let answer: PublishResponse = client.send(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
-    let plan = answer.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
-    files::write(plan_out, &plan.ok_or(CommandError::BadAnswer)?)?;
-    Ok(report(&answer, output))
+
+    match &arguments.plan_out {
+        Some(plan_path) => save_plan(client, &target, plan_path, output),
+        None => finish_upload(client, id, approved_plan, output),
+    }
+}
+
+fn open_regular_file(path: &Path) -> Result<File, CommandError> {
+    let file_error = |source| CommandError::file(path, source);
+
+    // Check before opening, because opening a pipe blocks until it has a writer.
+    if !fs::metadata(path).map_err(file_error)?.is_file() {
+        let hint = "save a stream to a file, and pack a directory with tar";
+        return Err(CommandError::input(path, "it is not a regular file", hint));
+    }
+    File::open(path).map_err(file_error)
+}
+
+/// Asks the hub to publish a complete upload, and prints the result.
+fn finish_upload(client: &ControlClient, id: &str, approved_plan: Option<Vec<u8>>, output: Output) -> CommandResult {
+    let target = format!("{UPLOADS}/{id}");
+    let body = Cursor::new(approved_plan.unwrap_or_default());
+    let response = client.send(&format!("{target}/finish"), QueryStringBuilder::default(), body);
+
+    let hint = format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it.");
+    Ok(report(&response.inspect_err(|_| note(output, &hint))?, output))
+}
+
+/// Writes the release plan of the upload at `target` to `path`, and prints the result.
+fn save_plan(client: &ControlClient, target: &str, path: &Path, output: Output) -> CommandResult {
+    let response: PublishResponse =
+        client.send(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
+    let plan = response.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
+    files::write(path, &plan.ok_or(CommandError::BadAnswer)?)?;
+    Ok(report(&response, output))
 }
 
 /// Fails if `about` does not exist, because a manifest cannot be corrected later. The upload itself reports other errors.
 fn require_object(client: &ControlClient, about: &str) -> Result<(), ClientError> {
     match client.get::<IgnoredAny>(&format!("/v1/objects/{}", percent_encode(about))) {
-        Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => Err(ClientError::Refused(ApiErrorBody {
-            error: format!("--about names {about}, and this hub has no such object"),
-            hint: Some("check the UUID with `cresset alert list` or `cresset list`, or publish it first".to_owned()),
-            ..no
-        })),
+        Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
+            Err(ClientError::Refused(ApiErrorBody {
+                error: format!("--about names {about}, and this hub has no such object"),
+                hint: Some(
+                    "check the UUID with `cresset alert list` or `cresset list`, or publish it first".to_owned(),
+                ),
+                ..refusal
+            }))
+        }
         _ => Ok(()),
     }
 }
@@ -162,29 +202,35 @@ fn report(answer: &PublishResponse, output: Output) -> ExitCode {
 
 /// Uploads the rest of the file, and returns the offset that the hub reached.
 fn send(client: &ControlClient, path: &Path, file: &File, upload: &UploadProgress) -> Result<u64, CommandError> {
-    let at = |source| CommandError::file(path, source);
+    let file_error = |source| CommandError::file(path, source);
     let mut offset = upload.offset;
     let size = upload.size;
     let target = format!("{UPLOADS}/{}/content", upload.id);
     let bar = bar("storing", offset, size);
+
     while offset < size {
-        let mut part = file.try_clone().map_err(at)?;
-        part.seek(SeekFrom::Start(offset)).map_err(at)?;
+        let mut part = file.try_clone().map_err(file_error)?;
+        part.seek(SeekFrom::Start(offset)).map_err(file_error)?;
         let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
-        let answer: UploadProgress =
+
+        let response: UploadProgress =
             match client.send(&target, QueryStringBuilder::default().with("offset", Some(offset)), part) {
                 // The error came from reading the local file, not from the hub.
-                Err(ClientError::Http(error)) if error.is_user() => return Err(at(io::Error::other(error))),
-                answer => answer?,
+                Err(ClientError::Http(error)) if error.is_user() => return Err(file_error(io::Error::other(error))),
+                response => response?,
             };
-        if answer.offset <= offset {
+
+        // No progress means that the file has shrunk. The caller notices the missing bytes.
+        if response.offset <= offset {
             break;
         }
-        offset = answer.offset;
+        offset = response.offset;
     }
+
     Ok(offset)
 }
 
+/// Builds the request that starts an upload, from the command line and the file's metadata.
 fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload, CommandError> {
     let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let description = AttachmentDescription {
@@ -197,6 +243,7 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
         licence: arguments.licence.clone(),
         geometry: arguments.geometry.as_deref().map(geometry).transpose()?,
     };
+
     let query = PublishQuery {
         label: Some(arguments.label.clone()),
         group: arguments.group.clone(),
@@ -210,6 +257,8 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
         plan_out: arguments.plan_out.is_some() || arguments.plan.is_some(),
         ..PublishQuery::default()
     };
+
+    // The fingerprint lets a repeated command resume the upload, as long as the file is unchanged.
     let fingerprint = Some(fingerprint(metadata));
     Ok(NewUpload { description, size: metadata.len(), query, fingerprint, tus_metadata: None })
 }

@@ -60,6 +60,7 @@ pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Outp
             return Err(CommandError::input(out, "the file exists", "choose another name, or replace it with --force"));
         }
     }
+
     let target = format!("/v1/attachments/{}", percent_encode(&arguments.id));
     let attachment = fetch(client, &target, arguments.wait, output)?;
     if let Some(out) = out {
@@ -68,11 +69,11 @@ pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Outp
     output.finish(&GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) }, text)
 }
 
-fn text(got: &GetAttachmentOutput) -> String {
-    let manifest = &got.attachment.manifest;
+fn text(result: &GetAttachmentOutput) -> String {
+    let manifest = &result.attachment.manifest;
     let size = bytes(manifest.size);
     let tlp = manifest.tlp.label();
-    match &got.file {
+    match &result.file {
         Some(file) => {
             format!("Saved {} ({size}, {tlp}). Its SHA-256 matches the manifest:\n{}", clean(file), manifest.sha256)
         }
@@ -80,39 +81,49 @@ fn text(got: &GetAttachmentOutput) -> String {
     }
 }
 
+/// Asks the hub to fetch an attachment from its origin, and polls until it has arrived or `wait_s` seconds have
+/// passed.
 fn fetch(
     client: &ControlClient,
     target: &str,
     wait_s: Option<u64>,
     output: Output,
 ) -> Result<AttachmentSummary, CommandError> {
-    let began = Instant::now();
-    let mut told = None;
-    let mut now: AttachmentSummary = client.post(&format!("{target}/fetch"), &())?;
-    let bar = bar("fetching", now.bytes_here, now.manifest.size);
-    while now.state == ContentState::Fetching {
-        if now.problem != told {
-            told.clone_from(&now.problem);
-            told.iter()
-                .for_each(|problem| bar.suspend(|| note(output, &format!("The fetch is waiting: {}", clean(problem)))));
+    let started_at = Instant::now();
+    let mut printed_problem = None;
+    let mut status: AttachmentSummary = client.post(&format!("{target}/fetch"), &())?;
+    let bar = bar("fetching", status.bytes_here, status.manifest.size);
+
+    while status.state == ContentState::Fetching {
+        if status.problem != printed_problem {
+            printed_problem.clone_from(&status.problem);
+            if let Some(problem) = &status.problem {
+                bar.suspend(|| note(output, &format!("The fetch is waiting: {}", clean(problem))));
+            }
         }
-        let left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(began.elapsed());
-        if left.is_zero() {
-            let cause = format!("the hub has fetched {} of {}", bytes(now.bytes_here), bytes(now.manifest.size));
+
+        let time_left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(started_at.elapsed());
+        if time_left.is_zero() {
+            let cause = format!("the hub has fetched {} of {}", bytes(status.bytes_here), bytes(status.manifest.size));
             return Err(failure(ErrorCode::Busy, cause, "the hub is still fetching; repeat the command later"));
         }
-        let pause = if now.manifest.tlp == Tlp::Red { began.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE };
-        std::thread::sleep(pause.min(left));
-        now = client.get(target)?;
-        bar.set_position(now.bytes_here);
+
+        // Each poll for TLP:RED adds an entry to the access log, so those polls slow down over time.
+        let pause = if status.manifest.tlp == Tlp::Red { started_at.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE };
+        std::thread::sleep(pause.min(time_left));
+        status = client.get(target)?;
+        bar.set_position(status.bytes_here);
     }
-    if now.state == ContentState::Here {
-        return Ok(now);
+
+    if status.state == ContentState::Here {
+        return Ok(status);
     }
-    let cause = now.problem.unwrap_or_else(|| format!("the fetch has ended, and the content is {}", now.state));
-    Err(failure(ErrorCode::Failure, cause, now.hint.as_deref().unwrap_or("repeat the command to fetch it again")))
+    let cause = status.problem.unwrap_or_else(|| format!("the fetch has ended, and the content is {}", status.state));
+    Err(failure(ErrorCode::Failure, cause, status.hint.as_deref().unwrap_or("repeat the command to fetch it again")))
 }
 
+/// Downloads content from the hub into a partial file, and renames that to `out` if its SHA-256 matches the
+/// manifest.
 fn save(
     client: &ControlClient,
     target: &str,
@@ -125,10 +136,12 @@ fn save(
     let path = out.with_file_name(format!("{}.part", manifest.id.hyphenated()));
     let mut part = PartialDownload::open(path.clone()).map_err(|source| CommandError::file(&path, source))?;
     note_resuming(output, part.bytes, manifest.size);
+
     let mut attempts = 1;
     while part.bytes < manifest.size {
         match download(client, target, &mut part, manifest.size) {
             Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
+                // Fetching again makes the hub replace a damaged copy, or report why the download broke off.
                 attempts += 1;
                 fetch(client, target, arguments.wait, output)?;
             }
@@ -136,7 +149,10 @@ fn save(
             Ok(()) => break,
         }
     }
-    if part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file(out, source))? {
+
+    let is_intact =
+        part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file(out, source))?;
+    if is_intact {
         return Ok(());
     }
     let cause = "the content does not have the SHA-256 of its manifest, and was not saved".to_owned();

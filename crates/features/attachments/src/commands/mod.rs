@@ -14,7 +14,7 @@ use cresset_api::{CommandResult, Output};
 use cresset_hub::text::clean;
 
 use crate::control::{AttachmentList, AttachmentQuery, DropContentResponse};
-use crate::https::ContentState;
+use crate::https::{AttachmentSummary, ContentState};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
@@ -63,8 +63,8 @@ pub fn run(client: &ControlClient, command: &AttachmentCommand, output: Output) 
 
 fn drop_content(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
     match client.post(&format!("/v1/attachments/{id}/drop"), &()) {
-        Err(ClientError::Refused(no)) if no.code == ErrorCode::NotFound => {
-            client.post(&format!("/v1/attachment-uploads/{id}/cancel"), &()).map_err(|_| ClientError::Refused(no))
+        Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
+            client.post(&format!("/v1/attachment-uploads/{id}/cancel"), &()).map_err(|_| ClientError::Refused(refusal))
         }
         answer => answer,
     }
@@ -79,30 +79,45 @@ fn dropped(answer: &DropContentResponse) -> String {
 
 fn list(list: &AttachmentList) -> String {
     let mut out = String::new();
-    for one in &list.attachments {
-        let manifest = &one.manifest;
-        let origin = one.origin.as_deref().and_then(|name| name.split(' ').next());
-        let state = match one.state {
-            ContentState::Fetching | ContentState::Failed => {
-                format!("{} {} %", one.state, one.bytes_here.saturating_mul(100) / manifest.size.max(1))
-            }
-            state => state.to_string(),
-        };
-        out.push_str(&format!(
-            "{}  from {}  {}  {}  {}  {state}\n  {}",
-            manifest.id.hyphenated(),
-            origin.unwrap_or("a hub"),
-            manifest.description.kind,
-            manifest.tlp.label(),
-            bytes(manifest.size),
-            clean(&manifest.description.title),
-        ));
-        if manifest.description.name != manifest.description.title {
-            out.push_str(&format!(" ({})", clean(&manifest.description.name)));
-        }
-        out.push('\n');
-        out.extend(one.problem.iter().map(|problem| format!("  {}\n", clean(problem))));
+    for attachment in &list.attachments {
+        out.push_str(&format_attachment(attachment));
     }
-    out.extend(list.next.map(|next| format!("There are more: add --offset {next}.\n")));
+    if let Some(next) = list.next {
+        out.push_str(&format!("There are more: add --offset {next}.\n"));
+    }
+
     if out.is_empty() { "No attachments.".to_owned() } else { out }
+}
+
+/// Formats one entry of the list: a line of facts, the title, and any problem with the fetch.
+fn format_attachment(attachment: &AttachmentSummary) -> String {
+    let manifest = &attachment.manifest;
+    let origin = attachment.origin.as_deref().and_then(|name| name.split(' ').next());
+    let state = match attachment.state {
+        ContentState::Fetching | ContentState::Failed => {
+            let percent = attachment.bytes_here.saturating_mul(100) / manifest.size.max(1);
+            format!("{} {percent} %", attachment.state)
+        }
+        state => state.to_string(),
+    };
+
+    // Other hubs choose the title and the name, so both are cleaned before they reach a terminal.
+    let mut out = format!(
+        "{}  from {}  {}  {}  {}  {state}\n  {}",
+        manifest.id.hyphenated(),
+        origin.unwrap_or("a hub"),
+        manifest.description.kind,
+        manifest.tlp.label(),
+        bytes(manifest.size),
+        clean(&manifest.description.title),
+    );
+    if manifest.description.name != manifest.description.title {
+        out.push_str(&format!(" ({})", clean(&manifest.description.name)));
+    }
+    out.push('\n');
+
+    if let Some(problem) = &attachment.problem {
+        out.push_str(&format!("  {}\n", clean(problem)));
+    }
+    out
 }

@@ -35,6 +35,7 @@ impl PartialDownload {
     pub(super) fn append(&mut self, piece: &[u8]) -> io::Result<()> {
         self.file.write_all(piece)?;
         self.hash.update(piece);
+
         let before = self.bytes;
         self.bytes += piece.len() as u64;
         if before / SYNC_BYTES != self.bytes / SYNC_BYTES {
@@ -51,6 +52,7 @@ impl PartialDownload {
             return fs::remove_file(&self.path).map(|()| false);
         }
         self.file.sync_all()?;
+
         // Unlike renaming, linking fails if the name was taken meanwhile. Some file systems have no links.
         if !overwrites && fs::hard_link(&self.path, name).is_ok() {
             return fs::remove_file(&self.path).map(|()| true);

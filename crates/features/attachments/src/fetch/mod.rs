@@ -185,7 +185,10 @@ impl FetchManager {
             Err(problem) => {
                 tracing::warn!(object, error = problem.message, "an attachment cannot be fetched");
                 let now = self.context.log.now();
-                self.update(&item, |fetch| (fetch.problem, fetch.failed_at) = (Some(problem), Some(now)));
+                self.update(&item, |fetch| {
+                    fetch.problem = Some(problem);
+                    fetch.failed_at = Some(now);
+                });
             }
         }
     }
@@ -202,6 +205,7 @@ impl FetchManager {
         let stored = block_in_place(|| self.context.stored(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
         let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
+
         let mut pause = PAUSE_MIN;
         let mut mismatches = MismatchCounter::default();
         loop {
@@ -211,6 +215,7 @@ impl FetchManager {
                 Ok(false) => continue,
                 Err(interruption) => interruption,
             };
+
             let problem = self.classify_interruption(interruption, &stored.origin, &mut mismatches)?;
             self.update(item, |fetch| fetch.problem = Some(problem));
             pause = if item.stored() > before { PAUSE_MIN } else { pause };
@@ -239,17 +244,21 @@ impl FetchManager {
         match interruption {
             FetchInterruption::Mismatch(piece) => {
                 self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
-                let what = match piece {
+                let piece_name = match piece {
                     AttachmentPiece::Digests => "the list of chunks".to_owned(),
                     AttachmentPiece::Chunk(number) => format!("chunk {number}"),
                 };
-                let message = format!("{what} from {origin} does not match the manifest");
+                let message = format!("{piece_name} from {origin} does not match the manifest");
+
+                // The piece may have been damaged only once, so it gets a few more tries.
                 if mismatches.note(piece) <= RETRIES_MAX {
                     return Ok(Problem::new(message));
                 }
                 let hint = format!("ask the operators of {origin} to run `cresset log fsck`");
                 Err(Problem::hinted(format!("{message}, although it was fetched again {RETRIES_MAX} times"), hint))
             }
+
+            // Asking again would not change these answers. Other errors of the origin may pass.
             FetchInterruption::Peer(RequestError::Refused(
                 RequestRejection::NotFound | RequestRejection::NotAllowed | RequestRejection::Invalid,
             )) => {
@@ -257,6 +266,8 @@ impl FetchManager {
                 Err(Problem::hinted(format!("{origin} does not serve the attachment to this hub"), hint))
             }
             FetchInterruption::Peer(error) => Ok(Problem::new(format!("{origin} {}", obstacle(&error)))),
+
+            // A damaged or deleted file cannot be resumed. Other disk errors, such as a full disk, may pass.
             FetchInterruption::Disk(error)
                 if file::is_damage(&error) || error.kind() == std::io::ErrorKind::NotFound =>
             {

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use cresset_network::{
     AttachmentPiece, AttachmentRequest, AttachmentStream, CHUNKS_PER_REQUEST_MAX, ChunkRange, RequestError,
 };
+use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 
-use crate::chunks;
+use crate::chunks::{self, ChunkLayout};
 use crate::context::{AttachmentContext, StoredManifest};
 use crate::directory::FileEntry;
 use crate::file::ContentFile;
@@ -51,64 +52,95 @@ pub(super) async fn take(
     let layout = file.layout;
     let file = Arc::new(file);
     let object = manifest.id;
+
     if layout.size() != manifest.size {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "its size differs from the size in the manifest").into());
     }
-    let digests =
-        Arc::new(digests(&mut stream, &file, &AttachmentRequest { object, chunks: None }, &manifest.root).await?);
-    let first = block_in_place(|| file.recover(|number, chunk| Ok(chunks::is_listed(&digests, number, &chunk))))?;
-    item.set_stored(layout.bytes_before(first));
 
-    let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first);
-    // Reuse the buffers of written chunks, to avoid mapping and zeroing new memory.
-    let spare = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
-    let receiving = async {
-        let mut asked = first;
-        let end = Instant::now() + TURN;
-        for number in first..layout.count() {
-            // Pipeline the requests: send the next one while the current response is still arriving.
-            while asked < layout.count() && asked - number <= CHUNKS_PER_REQUEST_MAX && Instant::now() < end {
-                let count = CHUNKS_PER_REQUEST_MAX.min(layout.count() - asked);
-                // If the origin has closed the stream, reading the response reports why.
-                let _ =
-                    stream.ask(&AttachmentRequest { object, chunks: Some(ChunkRange { first: asked, count }) }).await;
-                asked += count;
-            }
-            if number == asked {
-                break;
-            }
-            context.log.urgency.stand_aside().await;
-            let mut chunk = spare.lock().pop().unwrap_or_default();
-            chunk.resize(layout.sealed_bytes(number), 0);
-            stream.read_piece(&mut chunk).await?;
-            context.fetched_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-            if number == first {
-                on_answer();
-            }
-            let digests = digests.clone();
-            let spare = spare.clone();
-            let write = move |file: &ContentFile| {
-                if !chunks::is_listed(&digests, number, &chunk) {
-                    return Err(WriteError::BadChunk(number));
-                }
-                file.write_chunk(number, &chunk)?;
-                spare.lock().push(chunk);
-                Ok(())
-            };
-            writer.push(write).await?;
-        }
-        Ok::<_, FetchInterruption>(())
-    };
-    let received = receiving.await;
+    // The manifest's root vouches for the digests, and they vouch for each chunk, including any left by a crash.
+    let digests_request = AttachmentRequest { object, chunks: None };
+    let digests = Arc::new(digests(&mut stream, &file, &digests_request, &manifest.root).await?);
+    let first_missing =
+        block_in_place(|| file.recover(|number, chunk| Ok(chunks::is_listed(&digests, number, &chunk))))?;
+    item.set_stored(layout.bytes_before(first_missing));
+
+    // Finish the writer even after an error, so that the next turn can resume from what has arrived.
+    let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first_missing);
+    let missing = MissingChunks { object, layout, first: first_missing, digests };
+    let received = receive_chunks(context, &mut stream, &mut writer, &missing, on_answer).await;
     let written = writer.finish().await;
-    let written = match (received, written) {
+    let stored_chunks = match (received, written) {
         // If both failed, report the error for the earlier chunk.
         (Ok(()) | Err(FetchInterruption::Peer(_)), Err(error)) => return Err(error.into()),
         (Err(interruption), _) => return Err(interruption),
         (Ok(()), Ok(written)) => written,
     };
+
     stream.close().await;
-    Ok(written == layout.count())
+    Ok(stored_chunks == layout.count())
+}
+
+/// The chunks that a file still lacks: those from `first` to its end.
+struct MissingChunks {
+    object: ObjectUuid,
+    layout: ChunkLayout,
+    first: u32,
+    /// The verified digests of all chunks of the file.
+    digests: Arc<Vec<u8>>,
+}
+
+/// Requests chunks until none is missing or the turn is over, and has `writer` verify and store each one.
+async fn receive_chunks(
+    context: &AttachmentContext,
+    stream: &mut AttachmentStream,
+    writer: &mut ChunkWriter,
+    missing: &MissingChunks,
+    on_answer: &(dyn Fn() + Sync),
+) -> Result<(), FetchInterruption> {
+    // Reuse the buffers of written chunks, to avoid mapping and zeroing new memory.
+    let spare_buffers = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
+    let total = missing.layout.count();
+    let deadline = Instant::now() + TURN;
+    let mut next_to_request = missing.first;
+
+    for number in missing.first..total {
+        // Pipeline the requests: send the next one while the current response is still arriving.
+        while next_to_request < total && next_to_request - number <= CHUNKS_PER_REQUEST_MAX && Instant::now() < deadline
+        {
+            let count = CHUNKS_PER_REQUEST_MAX.min(total - next_to_request);
+            let range = ChunkRange { first: next_to_request, count };
+            // If the origin has closed the stream, reading the response reports why.
+            let _ = stream.ask(&AttachmentRequest { object: missing.object, chunks: Some(range) }).await;
+            next_to_request += count;
+        }
+        if number == next_to_request {
+            // The turn is over, and every requested chunk has arrived.
+            break;
+        }
+
+        context.log.urgency.stand_aside().await;
+        let mut chunk = spare_buffers.lock().pop().unwrap_or_default();
+        chunk.resize(missing.layout.sealed_bytes(number), 0);
+        stream.read_piece(&mut chunk).await?;
+        context.fetched_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        if number == missing.first {
+            on_answer();
+        }
+
+        let digests = missing.digests.clone();
+        let spare_buffers = spare_buffers.clone();
+        let verify_and_write = move |file: &ContentFile| {
+            if !chunks::is_listed(&digests, number, &chunk) {
+                return Err(WriteError::BadChunk(number));
+            }
+            file.write_chunk(number, &chunk)?;
+            spare_buffers.lock().push(chunk);
+            Ok(())
+        };
+        writer.push(verify_and_write).await?;
+    }
+
+    Ok(())
 }
 
 /// Returns the chunk digests from the file if they match `root`, and otherwise fetches them from the origin.
@@ -121,6 +153,7 @@ async fn digests(
     if let Some(stored) = block_in_place(|| file.digests().ok().filter(|stored| chunks::root(stored) == *root)) {
         return Ok(stored);
     }
+
     // If the origin has closed the stream, reading the response reports why.
     let _ = stream.ask(request).await;
     let digests = stream.piece(file.layout.digests_bytes()).await?;

@@ -15,7 +15,7 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::headers::{RequestedRange, safe_file_name, wanted};
+use super::headers::{RequestedRange, parse_range, safe_file_name};
 use crate::download::OpenedAttachment;
 use crate::service::AttachmentService;
 
@@ -25,7 +25,7 @@ const BUFFERED_BYTES: usize = 6 << 20;
 /// An authorised download request.
 pub struct AttachmentDownload {
     content: OpenedAttachment,
-    wanted: RequestedRange,
+    requested_range: RequestedRange,
     has_body: bool,
 }
 
@@ -40,44 +40,50 @@ impl AttachmentDownload {
     ) -> Result<Self, ServiceError> {
         let content = attachments.open(reader, id)?;
         let is_same = headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == entity_tag(&content).as_bytes());
-        let range = headers.get(RANGE).filter(|_| is_same && method == Method::GET);
-        let wanted = wanted(range.and_then(|range| range.to_str().ok()).unwrap_or_default(), content.manifest.size);
-        let has_body = method == Method::GET && wanted != RequestedRange::Unsatisfiable;
+        let range = if is_same && method == Method::GET { headers.get(RANGE) } else { None };
+        let requested_range =
+            parse_range(range.and_then(|range| range.to_str().ok()).unwrap_or_default(), content.manifest.size);
+        let has_body = method == Method::GET && requested_range != RequestedRange::Unsatisfiable;
         if has_body {
             reader.record(AccessAction::Downloaded, id)?;
         }
-        Ok(Self { content, wanted, has_body })
+        Ok(Self { content, requested_range, has_body })
     }
 
     /// Builds the response. The body is aborted at a damaged chunk or when the attachment is withdrawn.
     pub async fn response(self) -> Result<Response, ServiceError> {
-        let Self { content, wanted, has_body } = self;
+        let Self { content, requested_range, has_body } = self;
         let manifest = &content.manifest;
         let size = content.manifest.size;
+
         // Put the TLP label in the file name, because the content itself has none.
-        let name =
-            format!("{}_{}", manifest.tlp.label().replace([':', '+'], "-"), safe_file_name(&manifest.description.name));
-        let head = Response::builder()
+        let label = manifest.tlp.label().replace([':', '+'], "-");
+        let file_name = format!("{label}_{}", safe_file_name(&manifest.description.name));
+        let builder = Response::builder()
             // The content is untrusted, so never use a type that a browser would render.
             .header(CONTENT_TYPE, "application/octet-stream")
-            .header(CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))
+            .header(CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\""))
             .header(X_CONTENT_TYPE_OPTIONS, "nosniff")
             .header(CACHE_CONTROL, "no-store")
             .header(ACCEPT_RANGES, "bytes")
             .header(ETAG, entity_tag(&content))
             .extension(LazyBodyMarker(BUFFERED_BYTES));
-        let (head, range) = match wanted {
-            RequestedRange::Whole => (head, 0..size),
+
+        let (builder, range) = match requested_range {
+            RequestedRange::Whole => (builder, 0..size),
             RequestedRange::Part(range) => {
                 let bounds = format!("bytes {}-{}/{size}", range.start, range.end - 1);
-                (head.status(StatusCode::PARTIAL_CONTENT).header(CONTENT_RANGE, bounds), range)
+                (builder.status(StatusCode::PARTIAL_CONTENT).header(CONTENT_RANGE, bounds), range)
             }
-            RequestedRange::Unsatisfiable => {
-                (head.status(StatusCode::RANGE_NOT_SATISFIABLE).header(CONTENT_RANGE, format!("bytes */{size}")), 0..0)
-            }
+            RequestedRange::Unsatisfiable => (
+                builder.status(StatusCode::RANGE_NOT_SATISFIABLE).header(CONTENT_RANGE, format!("bytes */{size}")),
+                0..0,
+            ),
         };
-        let head = head.header(CONTENT_LENGTH, range.end - range.start);
-        head.body(if has_body { body(content, range).await? } else { Body::empty() }).map_err(ServiceError::internal)
+
+        let builder = builder.header(CONTENT_LENGTH, range.end - range.start);
+        let body = if has_body { body(content, range).await? } else { Body::empty() };
+        builder.body(body).map_err(ServiceError::internal)
     }
 }
 

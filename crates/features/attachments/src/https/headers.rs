@@ -19,7 +19,7 @@ pub(super) enum RequestedRange {
     Unsatisfiable,
 }
 
-pub(super) fn wanted(header: &str, size: u64) -> RequestedRange {
+pub(super) fn parse_range(header: &str, size: u64) -> RequestedRange {
     match bounds(header, size) {
         None => RequestedRange::Whole,
         Some(range) if range.is_empty() => RequestedRange::Unsatisfiable,
@@ -46,7 +46,7 @@ pub(super) fn number(text: &str) -> Option<u64> {
 }
 
 /// Parses `Upload-Metadata`: comma-separated pairs of a key and a Base64 value. The error is a message for the client.
-pub(super) fn metadata(header: &str) -> Result<BTreeMap<&str, String>, String> {
+pub(super) fn parse_metadata(header: &str) -> Result<BTreeMap<&str, String>, String> {
     if header.len() > METADATA_BYTES_MAX {
         return Err(format!("Upload-Metadata has more than {METADATA_BYTES_MAX} bytes."));
     }
@@ -67,8 +67,8 @@ pub(super) fn metadata(header: &str) -> Result<BTreeMap<&str, String>, String> {
 pub(super) fn safe_file_name(name: &str) -> String {
     let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
     // Truncate from the front to keep the extension.
-    let kept = name.chars().skip(name.chars().count().saturating_sub(FILE_NAME_CHARS_MAX));
-    let safe: String = kept.map(|it| if it.is_ascii_alphanumeric() || ".-".contains(it) { it } else { '_' }).collect();
+    let tail = name.chars().skip(name.chars().count().saturating_sub(FILE_NAME_CHARS_MAX));
+    let safe: String = tail.map(|c| if c.is_ascii_alphanumeric() || ".-".contains(c) { c } else { '_' }).collect();
     match safe.trim_matches(['.', '-']) {
         "" => "attachment".to_owned(),
         safe => safe.to_owned(),
@@ -90,27 +90,27 @@ mod tests {
             ("bytes=-500", 0..100),
             (&format!("bytes=1-{huge}"), 1..100),
         ] {
-            assert_eq!(wanted(header, 100), RequestedRange::Part(range), "{header}");
+            assert_eq!(parse_range(header, 100), RequestedRange::Part(range), "{header}");
         }
         for header in ["bytes=100-", "bytes=100-200", "bytes=-0", &format!("bytes={huge}-")] {
-            assert_eq!(wanted(header, 100), RequestedRange::Unsatisfiable, "{header}");
+            assert_eq!(parse_range(header, 100), RequestedRange::Unsatisfiable, "{header}");
         }
         for header in ["", "bytes=", "bytes=-", "bytes=5-4", "bytes=+1-2", "bytes=0-1,5-6", "lines=1-2"] {
-            assert_eq!(wanted(header, 100), RequestedRange::Whole, "{header}");
+            assert_eq!(parse_range(header, 100), RequestedRange::Whole, "{header}");
         }
-        assert_eq!(wanted("bytes=0-", 0), RequestedRange::Unsatisfiable);
+        assert_eq!(parse_range("bytes=0-", 0), RequestedRange::Unsatisfiable);
     }
 
     #[test]
     fn metadata_is_read_with_or_without_padding_and_values() {
-        let pairs = metadata("kind b3RoZXI=, only,title w7w").unwrap();
+        let pairs = parse_metadata("kind b3RoZXI=, only,title w7w").unwrap();
         let pairs: Vec<(&str, &str)> = pairs.iter().map(|(key, value)| (*key, value.as_str())).collect();
         assert_eq!(pairs, [("kind", "other"), ("only", ""), ("title", "\u{fc}")]);
-        assert!(metadata("").unwrap().is_empty());
-        assert!(metadata("a YQ==,b *").unwrap_err().starts_with("Value 2 "));
-        assert!(metadata("a /w==").is_err());
-        assert!(metadata("a YQ==,a YQ==").unwrap_err().contains("repeats"));
-        assert!(metadata(&"a".repeat(METADATA_BYTES_MAX + 1)).is_err());
+        assert!(parse_metadata("").unwrap().is_empty());
+        assert!(parse_metadata("a YQ==,b *").unwrap_err().starts_with("Value 2 "));
+        assert!(parse_metadata("a /w==").is_err());
+        assert!(parse_metadata("a YQ==,a YQ==").unwrap_err().contains("repeats"));
+        assert!(parse_metadata(&"a".repeat(METADATA_BYTES_MAX + 1)).is_err());
     }
 
     #[test]

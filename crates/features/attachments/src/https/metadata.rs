@@ -1,10 +1,12 @@
 //! Converts `Upload-Metadata` into an attachment description and publish options.
 
+use std::collections::BTreeMap;
+
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::attachment::{AttachmentDescription, AttachmentKind};
 use jiff::Timestamp;
 
-use super::headers::{metadata, number};
+use super::headers::{number, parse_metadata};
 use crate::upload::NewUpload;
 
 const KEYS: &str = "filename, filetype, title, kind, label, to, group, only, about, recorded, licence, geometry, destroy_by and retention";
@@ -13,48 +15,76 @@ const QUOTED_CHARS_MAX: usize = 40;
 
 /// Builds an upload request, or an error message for the client. Accounts cannot override the hub's delay before sending.
 pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
-    let mut pairs = metadata(header)?;
+    let mut pairs = parse_metadata(header)?;
     let only = match pairs.remove("only").as_deref() {
         None | Some("false") => false,
         Some("" | "true") => true,
         Some(_) => return Err("`only` must be true or false.".to_owned()),
     };
-    let mut take = |key: &str| pairs.remove(key).filter(|value| !value.is_empty());
-    // Browser clients send both spellings, and a `relativePath` that is ignored.
-    let name = take("filename").or(take("name"));
-    let media_type = take("filetype").or(take("type"));
-    let _ = take("relativePath");
-    let name = name.ok_or("Upload-Metadata needs `filename`.")?;
-    let media_type = media_type.as_deref().and_then(|it| it.split(';').next()).unwrap_or("application/octet-stream");
-    let kind = take("kind").as_deref().and_then(AttachmentKind::from_name);
-    let geometry = take("geometry").map(|text| serde_json::from_str(&text)).transpose();
-    let description = AttachmentDescription {
-        title: take("title").unwrap_or_else(|| name.clone()),
-        name,
-        media_type: media_type.trim().to_owned(),
-        kind: kind.ok_or("Upload-Metadata needs `kind`: imagery, capture, sensor, sample or other.")?,
-        about: take("about").map(|about| about.to_lowercase()),
-        recorded_at: take("recorded").as_deref().map(seconds).transpose()?,
-        licence: take("licence"),
-        geometry: geometry.map_err(|_| "`geometry` must be a GeoJSON Point, LineString or Polygon.")?,
-    };
+    let description = take_description(&mut pairs)?;
+
+    let label = take_value(&mut pairs, "label")
+        .ok_or("Upload-Metadata needs `label`, such as amber: the hub does not inspect content.")?;
     let query = PublishQuery {
-        label: Some(
-            take("label").ok_or("Upload-Metadata needs `label`, such as amber: the hub does not inspect content.")?,
-        ),
-        to: take("to"),
-        group: take("group"),
+        label: Some(label),
+        to: take_value(&mut pairs, "to"),
+        group: take_value(&mut pairs, "group"),
         only,
-        destroy_by: take("destroy_by"),
-        retention: take("retention"),
+        destroy_by: take_value(&mut pairs, "destroy_by"),
+        retention: take_value(&mut pairs, "retention"),
         ..PublishQuery::default()
     };
+
     // A misspelt `only` or `destroy_by` would share more, or for longer, than was meant.
     if let Some(key) = pairs.keys().next() {
         let key: String = key.chars().take(QUOTED_CHARS_MAX).collect();
         return Err(format!("Upload-Metadata has the unknown key `{key}`. Valid keys are {KEYS}."));
     }
+
     Ok(NewUpload { description, size, query, fingerprint: None, tus_metadata: Some(header.to_owned()) })
+}
+
+/// Removes the keys that describe the file from `pairs`, and parses their values.
+fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDescription, &'static str> {
+    // Browser clients send both spellings, and a `relativePath` that is ignored.
+    let name = take_value(pairs, "filename").or(take_value(pairs, "name"));
+    let media_type = take_value(pairs, "filetype").or(take_value(pairs, "type"));
+    pairs.remove("relativePath");
+    let name = name.ok_or("Upload-Metadata needs `filename`.")?;
+
+    // Drop parameters such as `; charset=utf-8`.
+    let media_type =
+        media_type.as_deref().and_then(|text| text.split(';').next()).unwrap_or("application/octet-stream");
+
+    let Some(kind) = take_value(pairs, "kind").as_deref().and_then(AttachmentKind::from_name) else {
+        return Err("Upload-Metadata needs `kind`: imagery, capture, sensor, sample or other.");
+    };
+    let recorded_at = match take_value(pairs, "recorded") {
+        Some(text) => Some(seconds(&text)?),
+        None => None,
+    };
+    let geometry = match take_value(pairs, "geometry") {
+        Some(text) => Some(
+            serde_json::from_str(&text).map_err(|_| "`geometry` must be a GeoJSON Point, LineString or Polygon.")?,
+        ),
+        None => None,
+    };
+
+    Ok(AttachmentDescription {
+        title: take_value(pairs, "title").unwrap_or_else(|| name.clone()),
+        name,
+        media_type: media_type.trim().to_owned(),
+        kind,
+        about: take_value(pairs, "about").map(|about| about.to_lowercase()),
+        recorded_at,
+        licence: take_value(pairs, "licence"),
+        geometry,
+    })
+}
+
+/// Removes `key` from `pairs`, and returns its value unless that is empty.
+fn take_value(pairs: &mut BTreeMap<&str, String>, key: &str) -> Option<String> {
+    pairs.remove(key).filter(|value| !value.is_empty())
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {

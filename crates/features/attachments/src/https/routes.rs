@@ -112,10 +112,14 @@ async fn content(
                     "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.";
                 return Err(HttpError::forbidden(message));
             }
+
+            // Requesting absent content starts its fetch, and tells the client when to retry.
             _ => require_here(&summary(attachments, reader, attachments.fetch(reader, &id)?))?,
         }
+
         Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
     });
+
     Ok(download.await?.response().await?)
 }
 
@@ -125,9 +129,10 @@ fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
     }
     let here = summary.bytes_here;
     let size = summary.manifest.size;
-    let waits =
+    let waiting_note =
         summary.problem.as_ref().map(|problem| format!(" The fetch is waiting: {problem}.")).unwrap_or_default();
-    let message = format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waits}");
+    let message =
+        format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waiting_note}");
     let seconds = (size.saturating_sub(here) / EXPECTED_BYTES_PER_S).clamp(1, RETRY_S_MAX);
     Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message).with_header(RETRY_AFTER, HeaderValue::from(seconds)))
 }
@@ -135,7 +140,7 @@ fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
 /// Builds the summary without the operator hint. Fetch problems reveal peer status, so outside organisations do not see them.
 fn summary(attachments: &AttachmentService, reader: &Reader<'_>, attachment: Attachment) -> AttachmentSummary {
     let summary = attachments.summary(attachment);
-    let problem = summary.problem.filter(|_| reader.principal().client.kind.is_own());
+    let problem = if reader.principal().client.kind.is_own() { summary.problem } else { None };
     AttachmentSummary { problem, hint: None, ..summary }
 }
 

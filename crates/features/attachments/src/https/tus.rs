@@ -115,53 +115,62 @@ async fn tunnel(State(routes): Service, caller: Caller, Path(id): Path<String>, 
 
 impl AttachmentRoutes {
     async fn create(&self, caller: &Caller, headers: &HeaderMap) -> Reply {
-        let by = uploader(caller)?;
+        let owner = uploader(caller)?;
         require_version(headers)?;
         let size = byte_count(headers, LENGTH)?;
         if size > ATTACHMENT_BYTES_MAX {
             let message = format!("An attachment has at most {} GiB.", ATTACHMENT_BYTES_MAX >> 30);
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let new = new_upload(text(headers, METADATA), size).map_err(HttpError::bad_request)?;
-        let upload = self.attachments.uploads().begin(by, new).await.map_err(refusal)?;
+        let request = new_upload(text(headers, METADATA), size).map_err(HttpError::bad_request)?;
+        let upload = self.attachments.uploads().begin(owner, request).await.map_err(refusal)?;
         let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
         Ok((StatusCode::CREATED, position(&upload), location).into_response())
     }
 
+    /// Handles a tus request for an existing upload: `GET` and `HEAD` report its progress, `PATCH` appends to it,
+    /// and `DELETE` cancels it.
     async fn serve(self: Arc<Self>, caller: Caller, id: String, method: Method, request: Request) -> Reply {
-        let by = uploader(&caller)?;
+        let owner = uploader(&caller)?;
         let id = uuid(&id)?;
         let (head, body) = request.into_parts();
+
         // Read-only keys may call every `GET` route, but this one ends a `PATCH` and can publish.
         if head.extensions.get::<KeyScope>() != Some(&KeyScope::Full) {
             return Err(HttpError::forbidden("This key is read-only. Use the key that began the upload."));
         }
+
         if method == Method::GET || method == Method::HEAD {
-            let upload = self.attachments.uploads().resume(by, &id).await.map_err(refusal)?;
-            let (upload, answer) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
+            let upload = self.attachments.uploads().resume(owner, &id).await.map_err(refusal)?;
+            let (upload, publication) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
+
             let mut headers = position(&upload);
-            let metadata = self.attachments.uploads().tus_metadata(by, &id);
-            if let Some(metadata) = metadata.map_err(refusal)?.and_then(|text| HeaderValue::from_str(&text).ok()) {
+            let metadata = self.attachments.uploads().tus_metadata(owner, &id).map_err(refusal)?;
+            if let Some(text) = metadata
+                && let Ok(metadata) = HeaderValue::from_str(&text)
+            {
                 headers.insert(METADATA, metadata);
             }
-            return Ok((headers, Json(outcome(&upload, answer))).into_response());
+            return Ok((headers, Json(outcome(&upload, publication))).into_response());
         }
+
         require_version(&head.headers)?;
         if method == Method::PATCH {
-            let upload = self.append(by, &id, &head.headers, body).await?;
+            let upload = self.append(owner, &id, &head.headers, body).await?;
             let (upload, _) = self.finish_if_complete(caller, upload).await?;
             Ok((StatusCode::NO_CONTENT, position(&upload)).into_response())
         } else if method == Method::DELETE {
-            self.attachments.uploads().cancel(by, &id).await.map_err(refusal)?;
+            self.attachments.uploads().cancel(owner, &id).await.map_err(refusal)?;
             Ok(StatusCode::NO_CONTENT.into_response())
         } else {
             Err(HttpError::bad_request("X-HTTP-Method-Override must be PATCH, HEAD or DELETE."))
         }
     }
 
+    /// Appends the body of a `PATCH` request to an upload, and maps errors to the statuses that tus prescribes.
     async fn append(
         &self,
-        by: Uploader,
+        owner: Uploader,
         id: &ObjectUuid,
         headers: &HeaderMap,
         body: Body,
@@ -170,11 +179,14 @@ impl AttachmentRoutes {
             let message = format!("Content-Type must be {PART_MEDIA_TYPE}.");
             return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
         }
+
         let offset = byte_count(headers, OFFSET)?;
-        self.attachments.uploads().append(by, id, offset, body.into_data_stream()).await.map_err(|error| match error {
-            AppendError::Offset(at) | AppendError::Interrupted(at) => {
-                HttpError::new(StatusCode::CONFLICT, format!("The upload continues at byte {at}."))
-                    .with_header(HeaderName::from_static(OFFSET), HeaderValue::from(at))
+        self.attachments.uploads().append(owner, id, offset, body.into_data_stream()).await.map_err(|error| match error
+        {
+            // Tell the client where to resume.
+            AppendError::Offset(durable_offset) | AppendError::Interrupted(durable_offset) => {
+                HttpError::new(StatusCode::CONFLICT, format!("The upload continues at byte {durable_offset}."))
+                    .with_header(HeaderName::from_static(OFFSET), HeaderValue::from(durable_offset))
             }
             AppendError::TooLong(size) => {
                 let message =
@@ -194,27 +206,32 @@ impl AttachmentRoutes {
         if upload.offset < upload.size {
             return Ok((upload, None));
         }
+
         // Check the account again: it may have lost its permissions during a request that lasted hours.
         let account = self.accounts.snapshot().get(&caller.id).filter(|account| account.is_enabled()).cloned();
         let account = account.ok_or_else(|| HttpError::forbidden("The account is disabled."))?;
-        let by = uploader(&account)?;
+        let owner = uploader(&account)?;
+
         // Spawn a task, so that the access log is written even if the client disconnects.
         let finishing = cresset_tasks::spawn(async move {
-            let answer = self.attachments.uploads().finish(by, &upload.id, FinishUploadOptions::default()).await?;
-            let record = || {
+            let response = self.attachments.uploads().finish(owner, &upload.id, FinishUploadOptions::default()).await?;
+
+            // Finishing can be repeated, but only the request that published the upload is logged.
+            let record_access = || {
                 self.access
                     .reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new())
                     .record(AccessAction::Published, &upload.id)
             };
             if !upload.is_finished
-                && let Err(error) = block_in_place(record)
+                && let Err(error) = block_in_place(record_access)
             {
                 tracing::error!(%error, "cannot record a published attachment in the access log");
             }
-            Ok::<_, ServiceError>(answer)
+            Ok::<_, ServiceError>(response)
         });
-        let answer = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(refusal)?;
-        Ok((UploadStatus { is_finished: true, ..upload }, Some(answer)))
+
+        let response = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(refusal)?;
+        Ok((UploadStatus { is_finished: true, ..upload }, Some(response)))
     }
 }
 
@@ -249,9 +266,11 @@ fn position(upload: &UploadStatus) -> HeaderMap {
     headers.insert(OFFSET, HeaderValue::from(upload.offset));
     headers.insert(LENGTH, HeaderValue::from(upload.size));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    let expires = Timestamp::from_second(upload.expires.0.cast_signed()).ok().filter(|_| !upload.is_finished);
-    let expires = expires.map(|time| time.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string());
-    if let Some(expires) = expires.and_then(|text| HeaderValue::from_str(&text).ok()) {
+
+    if !upload.is_finished
+        && let Ok(time) = Timestamp::from_second(upload.expires.0.cast_signed())
+        && let Ok(expires) = HeaderValue::from_str(&time.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string())
+    {
         headers.insert("upload-expires", expires);
     }
     headers

@@ -65,30 +65,30 @@ impl UploadService {
     }
 
     /// A dry run: who would get the manifest, and why others would not. Nothing is stored.
-    pub async fn explain(&self, by: Uploader, new: &NewUpload) -> Result<PublishResponse, ServiceError> {
-        let query = PublishQuery { dry_run: true, plan_out: false, ..new.query.clone() };
-        block_in_place(|| self.plan_with_placeholders(by, new_id()?, new, &query))
+    pub async fn explain(&self, uploader: Uploader, request: &NewUpload) -> Result<PublishResponse, ServiceError> {
+        let query = PublishQuery { dry_run: true, plan_out: false, ..request.query.clone() };
+        block_in_place(|| self.plan_with_placeholders(uploader, new_id()?, request, &query))
     }
 
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
-    pub async fn begin(self: &Arc<Self>, by: Uploader, new: NewUpload) -> Result<UploadStatus, ServiceError> {
-        let id = block_in_place(|| self.reserve(by, new))?;
-        self.resume(by, &id).await
+    pub async fn begin(self: &Arc<Self>, uploader: Uploader, request: NewUpload) -> Result<UploadStatus, ServiceError> {
+        let id = block_in_place(|| self.reserve(uploader, request))?;
+        self.resume(uploader, &id).await
     }
 
     /// Returns the state of an upload. Interrupts a running append, which the client has evidently abandoned.
     ///
     /// An upload that has all its bytes is not finished automatically: call [`Self::finish`].
-    pub async fn resume(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<UploadStatus, ServiceError> {
-        let mut turn = self.take_turn(by, id).await?;
-        block_in_place(|| self.state(&mut turn))
+    pub async fn resume(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<UploadStatus, ServiceError> {
+        let mut guard = self.take_turn(uploader, id).await?;
+        block_in_place(|| self.state(&mut guard))
     }
 
     /// Returns [`NewUpload::tus_metadata`] of an unfinished upload. The metadata may name a person, and a withdrawal erases only
     /// the manifest, so it is destroyed with the upload's key.
-    pub(crate) fn tus_metadata(&self, by: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
+    pub(crate) fn tus_metadata(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
         block_in_place(|| {
-            let slot = self.slot(by, id)?;
+            let slot = self.slot(uploader, id)?;
             Ok(self.register.secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
         })
     }
@@ -98,23 +98,25 @@ impl UploadService {
     /// Pieces and bodies may have any size. Interrupts an earlier append. Received bytes are kept if the caller is dropped.
     pub async fn append<E: 'static>(
         self: &Arc<Self>,
-        by: Uploader,
+        uploader: Uploader,
         id: &ObjectUuid,
         offset: u64,
         body: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     ) -> Result<UploadStatus, AppendError> {
         let body: AppendBody = body.map(|piece| piece.ok()).boxed();
-        let turn = self.take_turn(by, id).await?;
+        let guard = self.take_turn(uploader, id).await?;
         // In a task, so that the upload stays locked until its last write has ended.
-        cresset_tasks::spawn(self.clone().receive(by, turn, offset, body)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn(self.clone().receive(uploader, guard, offset, body))
+            .await
+            .map_err(ServiceError::internal)?
     }
 
     /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
-    pub async fn plan(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
-        self.with_turn(by, id, move |uploads, turn| {
-            let (manifest, UploadSecret { key, upload }) = uploads.manifest(turn)?;
+    pub async fn plan(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
+        self.with_turn(uploader, id, move |uploads, guard| {
+            let (manifest, UploadSecret { key, upload }) = uploads.manifest(guard)?;
             let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
-            uploads.context.publisher.plan_manifest(by.user(), &document(&manifest, key), &query)
+            uploads.context.publisher.plan_manifest(uploader.user(), &document(&manifest, key), &query)
         })
         .await
     }
@@ -126,8 +128,8 @@ impl UploadService {
         let slot = block_in_place(|| self.register.get(id))?.ok_or_else(gone)?;
         let session = slot.session.clone().lock_owned().await;
         let uploads = self.clone();
-        let mut turn = UploadGuard { slot, session, interrupt: self.stop.child_token() };
-        let reading = cresset_tasks::spawn_blocking(move || uploads.manifest(&mut turn));
+        let mut guard = UploadGuard { slot, session, interrupt: self.stop.child_token() };
+        let reading = cresset_tasks::spawn_blocking(move || uploads.manifest(&mut guard));
         let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
         if !manifest.sha256.eq_ignore_ascii_case(sha256) {
             return Err(
@@ -143,21 +145,21 @@ impl UploadService {
     /// whole file. The work continues if the caller is dropped.
     pub async fn finish(
         self: &Arc<Self>,
-        by: Uploader,
+        uploader: Uploader,
         id: &ObjectUuid,
         finish: FinishUploadOptions,
     ) -> Result<PublishResponse, ServiceError> {
-        self.with_turn(by, id, move |uploads, turn| uploads.publish(by, turn, &finish)).await
+        self.with_turn(uploader, id, move |uploads, guard| uploads.publish(uploader, guard, &finish)).await
     }
 
     /// Deletes an unfinished upload with its key.
-    pub async fn cancel(self: &Arc<Self>, by: Uploader, id: &ObjectUuid) -> Result<(), ServiceError> {
-        self.with_turn(by, id, |uploads, turn| match turn.slot.entry().answer {
+    pub async fn cancel(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<(), ServiceError> {
+        self.with_turn(uploader, id, |uploads, guard| match guard.slot.entry().answer {
             Some(_) => {
                 Err(ServiceError::usage("the upload is finished")
                     .hint("use `cresset withdraw` to withdraw the attachment"))
             }
-            None => uploads.discard(&turn.slot.id),
+            None => uploads.discard(&guard.slot.id),
         })
         .await
     }
@@ -194,59 +196,83 @@ impl UploadService {
     /// Plans the release with placeholder digests and key, before the content is known.
     fn plan_with_placeholders(
         &self,
-        by: Uploader,
+        uploader: Uploader,
         id: ObjectUuid,
-        new: &NewUpload,
+        request: &NewUpload,
         query: &PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
         self.context.require_writer()?;
-        let manifest = manifest_of(id, new, ("e".repeat(64), [0xee; 32]))?;
-        self.context.publisher.plan_manifest(by.user(), &document(&manifest, [0xee; 32]), query)
+        let manifest = manifest_of(id, request, ("e".repeat(64), [0xee; 32]))?;
+        self.context.publisher.plan_manifest(uploader.user(), &document(&manifest, [0xee; 32]), query)
     }
 
-    fn reserve(&self, by: Uploader, new: NewUpload) -> Result<ObjectUuid, ServiceError> {
-        if new.query.dry_run {
+    /// Registers a new upload and reserves its disk space, or finds the unfinished upload that `request` repeats.
+    /// Returns the upload's id.
+    fn reserve(&self, uploader: Uploader, request: NewUpload) -> Result<ObjectUuid, ServiceError> {
+        if request.query.dry_run {
             return Err(ServiceError::usage("a dry run uploads nothing"));
         }
-        if new.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
+        if request.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
             return Err(ServiceError::usage(format!("a fingerprint must not exceed {FINGERPRINT_BYTES_MAX} bytes")));
         }
+
+        // Refuse a file that could not be released before any of its content is sent.
         let id = new_id()?;
-        let uploader = by.name();
+        let uploader_name = uploader.name();
         let now = self.context.log.now();
-        self.plan_with_placeholders(by, id, &new, &new.query)?;
+        self.plan_with_placeholders(uploader, id, &request, &request.query)?;
+
         let _changing = self.changing.lock();
         let mut unfinished = self.register.all()?;
         unfinished.retain(|slot| slot.entry().answer.is_none() && slot.entry().expires > now.0);
-        let own = Vec::from_iter(unfinished.iter().filter(|slot| slot.entry().uploader == uploader));
-        let as_json = |upload: &NewUpload| serde_json::to_value(upload).ok();
-        for slot in own.iter().filter(|_| new.fingerprint.is_some()) {
-            let is_same = self.register.secret(slot)?.is_some_and(|secret| as_json(&secret.upload) == as_json(&new));
-            if is_same && self.context.directory.find(&slot.id)?.is_some() {
-                return Ok(slot.id);
-            }
+        let own_slots = Vec::from_iter(unfinished.iter().filter(|slot| slot.entry().uploader == uploader_name));
+        if let Some(existing_id) = self.find_resumable(&own_slots, &request)? {
+            return Ok(existing_id);
         }
-        if own.len() >= PER_UPLOADER_MAX || unfinished.len() >= UPLOADS_MAX {
+
+        if own_slots.len() >= PER_UPLOADER_MAX || unfinished.len() >= UPLOADS_MAX {
             let message =
                 format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
             return Err(ServiceError::not_yet(message).hint("finish or cancel some; they expire after a day"));
         }
-        let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: new };
+
+        // Create the file first, and delete it again if its record cannot be stored.
+        let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: request };
         self.context.reserve(id, FileStage::Upload, secret.upload.size)?;
-        if let Err(error) = self.register.add(id, uploader, &secret, now) {
+        if let Err(error) = self.register.add(id, uploader_name, &secret, now) {
             self.context.directory.remove(&id)?;
             return Err(error);
         }
         Ok(id)
     }
 
-    fn slot(&self, by: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
-        self.context.require_writer()?;
-        self.register.get(id)?.filter(|slot| slot.entry().uploader == by.name()).ok_or_else(gone)
+    /// Finds the upload among `slots` that began with the same request and fingerprint, and still has its file.
+    fn find_resumable(
+        &self,
+        slots: &[&Arc<UploadSlot>],
+        request: &NewUpload,
+    ) -> Result<Option<ObjectUuid>, ServiceError> {
+        if request.fingerprint.is_none() {
+            return Ok(None);
+        }
+
+        let as_json = |upload: &NewUpload| serde_json::to_value(upload).ok();
+        for slot in slots {
+            let is_same = self.register.secret(slot)?.is_some_and(|secret| as_json(&secret.upload) == as_json(request));
+            if is_same && self.context.directory.find(&slot.id)?.is_some() {
+                return Ok(Some(slot.id));
+            }
+        }
+        Ok(None)
     }
 
-    async fn take_turn(&self, by: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
-        let find = || self.slot(by, id);
+    fn slot(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
+        self.context.require_writer()?;
+        self.register.get(id)?.filter(|slot| slot.entry().uploader == uploader.name()).ok_or_else(gone)
+    }
+
+    async fn take_turn(&self, uploader: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
+        let find = || self.slot(uploader, id);
         let slot = block_in_place(find)?;
         let interrupt = self.stop.child_token();
         std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
@@ -261,64 +287,75 @@ impl UploadService {
     /// Locks an upload and runs blocking work on it to completion, even if the caller is dropped.
     async fn with_turn<T: Send + 'static>(
         self: &Arc<Self>,
-        by: Uploader,
+        uploader: Uploader,
         id: &ObjectUuid,
         work: impl FnOnce(&Self, &mut UploadGuard) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let uploads = self.clone();
-        let mut turn = self.take_turn(by, id).await?;
-        cresset_tasks::spawn_blocking(move || work(&uploads, &mut turn)).await.map_err(ServiceError::internal)?
+        let mut guard = self.take_turn(uploader, id).await?;
+        cresset_tasks::spawn_blocking(move || work(&uploads, &mut guard)).await.map_err(ServiceError::internal)?
     }
 
-    fn session<'t>(&self, turn: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
-        if turn.session.is_none() {
-            let secret = self.register.secret(&turn.slot)?.ok_or_else(gone)?;
+    fn session<'t>(&self, guard: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
+        if guard.session.is_none() {
+            let secret = self.register.secret(&guard.slot)?.ok_or_else(gone)?;
             let directory = &self.context.directory;
-            let item = directory.find(&turn.slot.id)?.ok_or_else(gone)?;
+            let item = directory.find(&guard.slot.id)?.ok_or_else(gone)?;
             let session = UploadSession::open(directory.clone(), item, &ContentKey(secret.key));
-            *turn.session = Some(session.map_err(|error| directory.error(error))?);
+            *guard.session = Some(session.map_err(|error| directory.error(error))?);
         }
-        turn.session.as_mut().ok_or_else(gone)
+        guard.session.as_mut().ok_or_else(gone)
     }
 
-    fn state(&self, turn: &mut UploadGuard) -> Result<UploadStatus, ServiceError> {
-        let entry = turn.slot.entry();
+    fn state(&self, guard: &mut UploadGuard) -> Result<UploadStatus, ServiceError> {
+        let entry = guard.slot.entry();
         let is_finished = entry.answer.is_some();
-        let offset = if is_finished { entry.size } else { self.session(turn)?.offset() };
+        let offset = if is_finished { entry.size } else { self.session(guard)?.offset() };
         let expires = UnixSeconds(entry.expires);
-        Ok(UploadStatus { id: turn.slot.id, size: entry.size, offset, expires, is_finished })
+        Ok(UploadStatus { id: guard.slot.id, size: entry.size, offset, expires, is_finished })
     }
 
+    /// Stores `body` at `offset` of a locked upload, and returns the upload's new status.
     async fn receive(
         self: Arc<Self>,
-        by: Uploader,
-        mut turn: UploadGuard,
+        uploader: Uploader,
+        mut guard: UploadGuard,
         offset: u64,
         mut body: AppendBody,
     ) -> Result<UploadStatus, AppendError> {
-        let before = block_in_place(|| self.state(&mut turn))?;
-        let interrupt = turn.interrupt.clone();
+        let before = block_in_place(|| self.state(&mut guard))?;
+        let interrupt = guard.interrupt.clone();
         if before.offset != offset {
             return Err(AppendError::Offset(before.offset));
         }
+
+        // A finished upload accepts only an empty body.
         if before.is_finished {
-            let has_more = interrupt.run_until_cancelled(body.next()).await.flatten().flatten();
-            let is_too_long = has_more.is_some_and(|piece| !piece.is_empty());
-            return if is_too_long { Err(AppendError::TooLong(before.size)) } else { Ok(before) };
+            return match interrupt.run_until_cancelled(body.next()).await {
+                Some(Some(Some(piece))) if !piece.is_empty() => Err(AppendError::TooLong(before.size)),
+                _ => Ok(before),
+            };
         }
-        let extend = |slot: &UploadSlot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
-        extend(&turn.slot)?;
-        let places = u32::from(matches!(by, Uploader::Account { .. }));
-        let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire_many(places)).await else {
+
+        let extend_expiry = |slot: &UploadSlot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
+        extend_expiry(&guard.slot)?;
+
+        // Only accounts count against the limit on concurrent appends. An operator needs no permit.
+        let permits = u32::from(matches!(uploader, Uploader::Account { .. }));
+        let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire_many(permits)).await else {
             return Err(AppendError::Interrupted(offset));
         };
-        let appended = self.session(&mut turn)?.append(body, &interrupt).await;
+
+        let appended = self.session(&mut guard)?.append(body, &interrupt).await;
         let end = appended.map_err(|error| {
-            *turn.session = None;
+            // The next request opens the session again, from what is durable.
+            *guard.session = None;
             self.context.directory.error(error)
         })?;
-        extend(&turn.slot)?;
-        let after = self.state(&mut turn)?;
+
+        // Receiving may have taken hours, so extend the expiry once more.
+        extend_expiry(&guard.slot)?;
+        let after = self.state(&mut guard)?;
         match end {
             UploadBodyEnd::Complete => Ok(after),
             UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(after.offset)),
@@ -326,8 +363,8 @@ impl UploadService {
         }
     }
 
-    fn manifest(&self, turn: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
-        let UploadStatus { id, size, offset, is_finished, .. } = self.state(turn)?;
+    fn manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
+        let UploadStatus { id, size, offset, is_finished, .. } = self.state(guard)?;
         if is_finished {
             return Err(ServiceError::usage("the upload is finished"));
         }
@@ -336,48 +373,59 @@ impl UploadService {
                 ServiceError::usage(format!("the upload has {offset} of {size} bytes")).hint("send the rest first")
             );
         }
-        let digests = self.session(turn)?.digests(&self.stop).map_err(|error| self.context.directory.error(error))?;
-        let secret = self.register.secret(&turn.slot)?.ok_or_else(gone)?;
+        let digests = self.session(guard)?.digests(&self.stop).map_err(|error| self.context.directory.error(error))?;
+        let secret = self.register.secret(&guard.slot)?.ok_or_else(gone)?;
         Ok((manifest_of(id, &secret.upload, digests)?, secret))
     }
 
     /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.
     fn publish(
         &self,
-        by: Uploader,
-        turn: &mut UploadGuard,
-        finish: &FinishUploadOptions,
+        uploader: Uploader,
+        guard: &mut UploadGuard,
+        options: &FinishUploadOptions,
     ) -> Result<PublishResponse, ServiceError> {
-        if let Some(answer) = turn.slot.entry().answer {
-            return Ok(answer);
+        if let Some(response) = guard.slot.entry().answer {
+            return Ok(response);
         }
-        let (manifest, UploadSecret { key, upload }) = self.manifest(turn)?;
-        if finish.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
+
+        let (manifest, UploadSecret { key, upload }) = self.manifest(guard)?;
+        if options.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
             self.discard(&manifest.id)?;
             let error = ServiceError::integrity(
                 "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
             );
             return Err(error.hint("the file may have changed during the upload; add it again"));
         }
+
         let publisher = &self.context.publisher;
-        let item = self.session(turn)?.item.clone();
-        let claim = match by {
+        let item = self.session(guard)?.item.clone();
+
+        // An account's organisation becomes the owner of the attachment.
+        let claim = match uploader {
             Uploader::Operator(_) => None,
             Uploader::Account { organisation, .. } => {
                 let version = Some(ObjectVersion(1));
                 Some(OwnershipClaim { organisation, object: manifest.id, media_type: ATTACHMENT_MEDIA_TYPE, version })
             }
         };
+
         // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.
         let prepare = || {
             self.context.directory.complete(&item)?;
-            claim.iter().try_for_each(|claim| publisher.claim(claim))
+            if let Some(claim) = &claim {
+                publisher.claim(claim)?;
+            }
+            Ok(())
         };
         let document = document(&manifest, key);
-        let answer = publisher.release_manifest(by.user(), document, &upload.query, finish.plan.as_deref(), prepare)?;
-        self.register.close(&turn.slot, answer.clone())?;
-        *turn.session = None;
-        Ok(answer)
+        let response =
+            publisher.release_manifest(uploader.user(), document, &upload.query, options.plan.as_deref(), prepare)?;
+
+        // The key is now in the manifest, so destroy the upload's copies of it.
+        self.register.close(&guard.slot, response.clone())?;
+        *guard.session = None;
+        Ok(response)
     }
 }
 

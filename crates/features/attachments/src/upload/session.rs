@@ -50,6 +50,7 @@ impl UploadSession {
     pub(super) fn open(directory: Arc<AttachmentDirectory>, item: FileEntry, key: &ContentKey) -> io::Result<Self> {
         let file = Arc::new(directory.open(&item)?);
         let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
+
         let keep = |number, mut chunk: Vec<u8>| {
             let digest = chunks::digest(number, &chunk);
             match cipher.open(ChunkPosition::Chunk(number), &mut chunk) {
@@ -58,6 +59,7 @@ impl UploadSession {
             }
         };
         let chunks = if item.kind.is_complete() { file.layout.count() } else { file.recover(keep)? };
+
         let tail = PartialChunkFile::load(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
         let hash = (chunks == 0).then(|| Hash::new(&SHA256));
         let session = Self { directory, item, file, cipher, chunks, tail, hash };
@@ -83,27 +85,40 @@ impl UploadSession {
             hashing: None,
             next: self.chunks,
         };
+
+        // Wait for the writer before returning any error, because its jobs may still write to the file.
         let received = self.receive(body, interrupt, &mut pipeline).await;
         let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
         let written = pipeline.writer.finish().await.map_err(disk_error);
-        let (end, rest) = received?;
+        let (end, partial_chunk) = received?;
         flushed?;
         let chunks = written?;
-        block_in_place(|| {
-            if end == UploadBodyEnd::TooLong {
-                return if chunks > self.chunks { self.file.truncate(self.chunks) } else { Ok(()) };
-            }
-            if chunks > self.chunks {
-                (self.chunks, self.hash) = (chunks, pipeline.hash);
-                self.tail.restart(self.file.layout.bytes_before(chunks))?;
-            }
-            self.tail.append(&self.cipher, rest)
+
+        block_in_place(|| match end {
+            UploadBodyEnd::TooLong => self.roll_back(chunks),
+            UploadBodyEnd::Complete | UploadBodyEnd::Interrupted => self.commit(chunks, pipeline.hash, partial_chunk),
         })?;
         self.item.set_stored(self.offset());
         Ok(end)
     }
 
-    /// Pushes complete chunks into `pipeline`, and returns the remaining bytes.
+    /// Removes the chunks of a rejected append, which has grown the file to `chunks` chunks.
+    fn roll_back(&self, chunks: u32) -> io::Result<()> {
+        if chunks > self.chunks { self.file.truncate(self.chunks) } else { Ok(()) }
+    }
+
+    /// Accepts an append that has grown the file to `chunks` chunks, and stores the bytes after them.
+    fn commit(&mut self, chunks: u32, hash: Option<Hash>, partial_chunk: Vec<u8>) -> io::Result<()> {
+        if chunks > self.chunks {
+            self.chunks = chunks;
+            self.hash = hash;
+            self.tail.restart(self.file.layout.bytes_before(chunks))?;
+        }
+        self.tail.append(&self.cipher, partial_chunk)
+    }
+
+    /// Reads `body` and pushes each complete chunk into `pipeline`. Returns how the body ended, and the bytes after
+    /// the last complete chunk.
     async fn receive(
         &mut self,
         mut body: AppendBody,
@@ -113,22 +128,29 @@ impl UploadSession {
         let layout = self.file.layout;
         let mut offset = self.offset();
         let mut buffer = chunks::buffer();
+
         let end = loop {
             let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
             let piece = match next {
-                Some(Ok(Some(Some(piece)))) if piece.len() as u64 > layout.size() - offset => {
-                    break UploadBodyEnd::TooLong;
-                }
                 Some(Ok(Some(Some(piece)))) => piece,
                 Some(Ok(None)) => break UploadBodyEnd::Complete,
+                // The append was cancelled, the client fell silent, or the body failed.
                 _ => break UploadBodyEnd::Interrupted,
             };
+            if piece.len() as u64 > layout.size() - offset {
+                break UploadBodyEnd::TooLong;
+            }
+
+            // A piece may span several chunks.
             let mut rest: &[u8] = &piece;
             while !rest.is_empty() {
                 let chunk_end = layout.bytes_before(pipeline.next + 1);
-                let (now, later) = rest.split_at(rest.len().min((chunk_end - offset) as usize));
-                buffer.extend_from_slice(now);
-                (offset, rest) = (offset + now.len() as u64, later);
+                let room_in_chunk = (chunk_end - offset) as usize;
+                let (in_chunk, beyond_chunk) = rest.split_at(rest.len().min(room_in_chunk));
+                buffer.extend_from_slice(in_chunk);
+                offset += in_chunk.len() as u64;
+                rest = beyond_chunk;
+
                 // Store the last chunk only after the body ends, because an oversized body must be rejected.
                 if offset == chunk_end && offset < layout.size() {
                     let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
@@ -136,7 +158,9 @@ impl UploadSession {
                 }
             }
         };
-        if end != UploadBodyEnd::TooLong && offset == layout.size() && pipeline.next < layout.count() {
+
+        let has_last_chunk = offset == layout.size() && pipeline.next < layout.count();
+        if has_last_chunk && end != UploadBodyEnd::TooLong {
             let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
             pipeline.push(chunk).await?;
         }

@@ -24,7 +24,9 @@ impl PartialChunkFile {
     pub(super) fn load(path: PathBuf, start: u64, cipher: &ChunkCipher) -> io::Result<Self> {
         let mut tail = Self { path, start, bytes: 0, length: 0 };
         let (buffer, length) = tail.decrypt(cipher)?;
-        (tail.bytes, tail.length) = (buffer.len() - NONCE_BYTES, length);
+        tail.bytes = buffer.len() - NONCE_BYTES;
+        tail.length = length;
+
         if length == 0 {
             file::remove(&tail.path)?;
         } else {
@@ -50,6 +52,7 @@ impl PartialChunkFile {
         if bytes == 0 {
             return Ok(());
         }
+
         cipher.seal(ChunkPosition::Fragment(self.start + self.bytes as u64), &mut buffer)?;
         let record = [(buffer.len() as u32).to_be_bytes().as_slice(), buffer.as_slice()].concat();
         let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)?;
@@ -58,6 +61,7 @@ impl PartialChunkFile {
         if self.length == 0 {
             file::sync_parent(&self.path)?;
         }
+
         self.bytes += bytes;
         self.length += record.len() as u64;
         Ok(())
@@ -65,7 +69,9 @@ impl PartialChunkFile {
 
     /// Empties the file, to collect the chunk at offset `start`. All earlier chunks must be synced.
     pub(super) fn restart(&mut self, start: u64) -> io::Result<()> {
-        (self.start, self.bytes, self.length) = (start, 0, 0);
+        self.start = start;
+        self.bytes = 0;
+        self.length = 0;
         file::remove(&self.path).map(drop)
     }
 
@@ -75,6 +81,7 @@ impl PartialChunkFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             stored => stored?,
         };
+
         let mut buffer = chunks::buffer();
         let mut length = 0;
         let mut rest = stored.as_mut_slice();
