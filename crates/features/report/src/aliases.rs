@@ -32,7 +32,7 @@ impl Aliases {
 }
 
 impl AliasCache {
-    /// Blocking.
+    /// Returns the aliases, and rebuilds them if the reference data has changed. Blocking.
     pub(crate) fn current(&self, context: &GatewayContext) -> Result<Arc<Aliases>, ServiceError> {
         let catalogue = ReferenceStore::new(context).catalogue()?;
         let mut known = self.0.lock();

@@ -87,39 +87,33 @@ impl Bursts {
         weeks: usize,
         scope: &ActivitySelection,
     ) -> Self {
-        let mut all = BTreeMap::<(BurstDimension, &str), WeeklySeries>::new();
+        let series_by_name = build_series(counts, countries, last_day);
         let mut total = WeeklySeries::default();
         for count in counts {
             total.add(count, last_day);
-            let source = countries.get(count.hub).map(|country| (BurstDimension::Source, country));
-            let sectors = count.sectors.iter().map(|sector| (BurstDimension::Sector, sector));
-            for series in source.into_iter().chain([(BurstDimension::Format, count.format)]).chain(sectors) {
-                all.entry(series).or_default().add(count, last_day);
-            }
         }
+
+        // A week can be judged only if enough weeks before it are known.
         let history_weeks = total.oldest();
         let judged_weeks = weeks.min((history_weeks + 1).saturating_sub(HISTORY_WEEKS_MIN));
+
         let mut found = Vec::new();
         for weeks_ago in 0..judged_weeks {
-            let end = (last_day + 1).saturating_sub(7 * weeks_ago as u64);
-            let week = scope.reported_during(end.saturating_sub(7) * DAY_S..end * DAY_S);
-            for (&(series, name), weekly) in &all {
+            let end_day = (last_day + 1).saturating_sub(7 * weeks_ago as u64);
+            let week = scope.reported_during(end_day.saturating_sub(7) * DAY_S..end_day * DAY_S);
+
+            for (&(dimension, name), series) in &series_by_name {
                 // Ignore the weeks before a hub joined.
-                let first = if series == BurstDimension::Source { weekly.oldest() } else { history_weeks };
-                let Some((&objects, earlier)) = weekly.objects.get(weeks_ago..=first).and_then(<[u64]>::split_first)
-                else {
-                    continue;
-                };
-                let Some(usual) = usual_if_exceeded(objects, earlier) else { continue };
-                let (name, selection) = match series {
-                    BurstDimension::Sector => (text::sector_name(name), week.of_sectors([name])),
-                    BurstDimension::Source => (text::country(name), week.of_countries([Some(name)])),
-                    BurstDimension::Format => (text::format_title(name), week.of_formats([name])),
-                };
-                let week_ending = text::date(end.saturating_sub(1));
-                found.push(Burst { series, name, week_ending, objects: selection.figure(objects), usual });
+                let oldest_week = if dimension == BurstDimension::Source { series.oldest() } else { history_weeks };
+                let Some([objects, earlier @ ..]) = series.objects.get(weeks_ago..=oldest_week) else { continue };
+                let Some(usual) = usual_if_exceeded(*objects, earlier) else { continue };
+
+                let (name, selection) = describe_series(dimension, name, &week);
+                let week_ending = text::date(end_day.saturating_sub(1));
+                found.push(Burst { series: dimension, name, week_ending, objects: selection.figure(*objects), usual });
             }
         }
+
         found.sort_by_key(|burst| Reverse((burst.week_ending.clone(), burst.objects.count)));
         Self { history_weeks, judged_weeks, found }
     }
@@ -136,7 +130,7 @@ impl Bursts {
 
 impl Burst {
     /// Its name in the draft, such as `burst:energy-sector-2027-03-01`.
-    pub(crate) fn entry(&self) -> String {
+    pub(crate) fn entry_id(&self) -> String {
         format!("burst:{}-{}", self.subject().to_lowercase().replace(' ', "-"), self.week_ending)
     }
 
@@ -150,6 +144,34 @@ impl Burst {
     }
 }
 
+/// Sums the counts by week for each source, format and sector.
+fn build_series<'c>(
+    counts: &[DailyCount],
+    countries: &'c HubCountries,
+    last_day: u64,
+) -> BTreeMap<(BurstDimension, &'c str), WeeklySeries> {
+    let mut series = BTreeMap::<_, WeeklySeries>::new();
+    for count in counts {
+        if let Some(country) = countries.get(count.hub) {
+            series.entry((BurstDimension::Source, country)).or_default().add(count, last_day);
+        }
+        series.entry((BurstDimension::Format, count.format)).or_default().add(count, last_day);
+        for sector in count.sectors.iter() {
+            series.entry((BurstDimension::Sector, sector)).or_default().add(count, last_day);
+        }
+    }
+    series
+}
+
+/// Returns the display name of a series, and the selection of its objects in `week`.
+fn describe_series(dimension: BurstDimension, name: &str, week: &ActivitySelection) -> (String, ActivitySelection) {
+    match dimension {
+        BurstDimension::Sector => (text::sector_name(name), week.of_sectors([name])),
+        BurstDimension::Source => (text::country(name), week.of_countries([Some(name)])),
+        BurstDimension::Format => (text::format_title(name), week.of_formats([name])),
+    }
+}
+
 /// If `objects` is a burst compared with the `earlier` weeks (newest first), returns their mean.
 fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
     // Drop the oldest week: it is incomplete, or contains an initial import that would mask every burst.
@@ -157,6 +179,7 @@ fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
     let weeks = earlier.len() as f64;
     let sum = earlier.iter().sum::<u64>() as f64;
     let variance = earlier.iter().map(|count| (*count as f64 - sum / weeks).powi(2)).sum::<f64>() / (weeks - 1.0);
+
     // Adding 0.5 (Jeffreys' prior) handles an all-zero history. The variance factor allows for the error of the estimated mean.
     let mean = (sum + 0.5) / weeks;
     let variance = variance.max(mean) * (1.0 + 1.0 / weeks);

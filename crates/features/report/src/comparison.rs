@@ -11,7 +11,8 @@ use cresset_hub::access::ObjectSource;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::clean;
 use cresset_interop::indicator::indicators;
-use cresset_interop::topic::topics;
+use cresset_interop::observable::Observable;
+use cresset_interop::topic::{Topic, topics};
 use cresset_ui::text;
 
 use crate::activity::CountedObject;
@@ -40,6 +41,13 @@ struct CorrelationCandidate {
     id: String,
     objects: Vec<u32>,
     keys: Vec<ActivityTermKey>,
+}
+
+/// The keys of a topic's names, and the objects (by snapshot index) that mention any of them.
+#[derive(Default)]
+struct TopicMentions {
+    keys: Vec<ActivityTermKey>,
+    objects: Vec<u32>,
 }
 
 #[derive(Default)]
@@ -105,46 +113,44 @@ impl CandidateRanking {
 }
 
 impl<'a> PeriodCorrelation<'a> {
-    /// Compares the objects of a period.
+    /// Finds the exploited vulnerabilities in a period's objects, and the topics and values that several countries
+    /// report.
     pub(crate) fn of(opener: &'a ReportObjectReader<'a>, period: &'a ActivitySelection) -> Self {
-        let counted = opener.counted;
-        let places = counted.arrived(&period.span);
-        let mut named = BTreeMap::<ActivityTermKey, (Vec<ActivityTermKey>, Vec<u32>)>::new();
+        let snapshot = opener.snapshot;
+        let arrivals = snapshot.arrived(&period.span);
+        let mut mentions_by_topic = BTreeMap::<ActivityTermKey, TopicMentions>::new();
         let mut values = CandidateRanking::default();
         let mut exploited = CandidateRanking::default();
-        let countries = |objects: &[u32]| countries_of(opener, objects).len();
-        let crossing =
-            |objects: &[u32]| (objects.len() > 1).then(|| countries(objects)).filter(|countries| *countries > 1);
-        for postings in counted.postings.by_key() {
-            let objects = period.holders(counted, postings, &places, opener.now);
-            let Some(key) = postings.first().filter(|_| !objects.is_empty()).map(|it| it.term.key()) else { continue };
+
+        for postings in snapshot.postings.by_key() {
+            let objects = period.holders(snapshot, postings, &arrivals, opener.now);
+            if objects.is_empty() {
+                continue;
+            }
+            let Some(key) = postings.first().map(|posting| posting.term.key()) else { continue };
+
             match key.kind() {
                 TermKeyKind::Vulnerability if opener.exploited_by_key(key).is_some() => {
-                    exploited.add(countries(&objects), !key.0, || key.cve(), &[key], &objects);
+                    // The inverted key ranks the newer CVE first in a tie.
+                    let countries = countries_of(opener, &objects).len();
+                    exploited.add(countries, !key.0, || key.cve(), &[key], &objects);
                 }
                 TermKeyKind::Vulnerability => {}
                 TermKeyKind::Topic => {
-                    let (keys, holders) = named.entry(opener.aliases.common_key(key)).or_default();
-                    keys.push(key);
-                    holders.extend(objects);
+                    // A topic may have several names, so it is ranked only after all of them have been seen.
+                    let mentions = mentions_by_topic.entry(opener.aliases.common_key(key)).or_default();
+                    mentions.keys.push(key);
+                    mentions.objects.extend(objects);
                 }
                 TermKeyKind::Value => {
-                    let Some(count) = crossing(&objects) else { continue };
-                    // Hash the objects' ids, because their indices depend on objects that the audience may not see.
-                    let ids = objects.iter().filter_map(|it| Some(counted.live.get(*it as usize)?.id));
-                    let identity = hash(&Vec::from_iter(ids));
-                    values.add(count, identity, || format!("values:{identity:x}"), &[key], &objects);
+                    let Some(countries) = count_countries_if_several(opener, &objects) else { continue };
+                    let identity = hash_object_ids(opener, &objects);
+                    values.add(countries, identity, || format!("values:{identity:x}"), &[key], &objects);
                 }
             }
         }
-        let mut topics = CandidateRanking::default();
-        for (common, (keys, mut objects)) in named {
-            objects.sort_unstable();
-            objects.dedup();
-            if let Some(count) = crossing(&objects) {
-                topics.add(count, common.0, || format!("topic:{:x}", common.0), &keys, &objects);
-            }
-        }
+
+        let topics = rank_topics(opener, mentions_by_topic);
         Self { opener, period, topics, values, exploited, sources: RefCell::default() }
     }
 
@@ -152,34 +158,53 @@ impl<'a> PeriodCorrelation<'a> {
         self.topics.section(
             entries,
             LISTED_MAX,
-            |it: &Campaign| &it.spread,
-            |entries, candidate| {
-                let spread = self.spread(candidate, &candidate.keys)?;
-                if spread.independent_sources < 2 {
-                    return Ok(None);
-                }
-                let examples = self.examples(candidate)?;
-                let named = examples.iter().find_map(|AudienceFilteredObject { view, schema, .. }| {
-                    view.units().iter().flat_map(|unit| topics(*schema, &unit)).find_map(|topic| {
-                        let key = ActivityTermKey::of_topic(&topic).filter(|key| candidate.keys.contains(key))?;
-                        Some(self.opener.aliases.preferred(key).cloned().unwrap_or(topic))
-                    })
-                });
-                let Some(topic) = named else { return Ok(None) };
-                let kind = topic.kind.name().to_owned();
-                let name = clean(&topic.name);
-                let entry = NewEntry {
-                    id: candidate.id.clone(),
-                    kind: EntryKind::Campaign,
-                    headline: format!("The {kind} {name} is reported in {} countries", spread.countries.len()),
-                    detail: spread.reporters(),
-                    action: Some(format!("Search your logs for the indicators of {name}.")),
-                    ..NewEntry::default()
-                };
-                let spread = admit(entries, entry, spread, &examples)?;
-                Ok(spread.map(|spread| Campaign { entry: candidate.id.clone(), kind, name, spread }))
-            },
+            |campaign: &Campaign| &campaign.spread,
+            |entries, candidate| self.confirm_campaign(entries, candidate),
         )
+    }
+
+    /// Turns a topic into an entry of the report. Returns `None` if it has fewer than two independent sources, is no longer
+    /// visible, or was dropped by the analyst.
+    fn confirm_campaign(
+        &self,
+        entries: &mut EntryCollector<'_>,
+        candidate: &CorrelationCandidate,
+    ) -> Result<Option<Campaign>, ServiceError> {
+        let spread = self.spread(candidate, &candidate.keys)?;
+        if spread.independent_sources < 2 {
+            return Ok(None);
+        }
+
+        // The candidate has only hashes, so the name must come from an opened object.
+        let examples = self.examples(candidate)?;
+        let Some(topic) = self.find_topic(&examples, &candidate.keys) else { return Ok(None) };
+        let kind = topic.kind.name().to_owned();
+        let name = clean(&topic.name);
+
+        let entry = NewEntry {
+            id: candidate.id.clone(),
+            kind: EntryKind::Campaign,
+            headline: format!("The {kind} {name} is reported in {} countries", spread.countries.len()),
+            detail: spread.format_reporters(),
+            action: Some(format!("Search your logs for the indicators of {name}.")),
+            ..NewEntry::default()
+        };
+        let Some(spread) = admit(entries, entry, spread, &examples)? else { return Ok(None) };
+        Ok(Some(Campaign { entry: candidate.id.clone(), kind, name, spread }))
+    }
+
+    /// Returns the first topic in `objects` that has one of `keys`, under its preferred name.
+    fn find_topic(&self, objects: &[AudienceFilteredObject<'_>], keys: &[ActivityTermKey]) -> Option<Topic> {
+        for object in objects {
+            for topic in object.view.units().iter().flat_map(|unit| topics(object.schema, &unit)) {
+                if let Some(key) = ActivityTermKey::of_topic(&topic)
+                    && keys.contains(&key)
+                {
+                    return Some(self.opener.aliases.preferred(key).cloned().unwrap_or(topic));
+                }
+            }
+        }
+        None
     }
 
     pub(crate) fn overlaps(
@@ -187,41 +212,48 @@ impl<'a> PeriodCorrelation<'a> {
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<ValueOverlap>, ServiceError> {
         let guard = self.opener.context.publisher.benign.guard();
+        let is_benign = |value: &Observable| guard.check(value).is_some();
         self.values.section(
             entries,
             LISTED_MAX,
-            |it: &ValueOverlap| &it.spread,
-            |entries, candidate| {
-                let spread = self.spread(candidate, &[])?;
-                let newest = self.objects(candidate).next().filter(|_| spread.independent_sources > 1);
-                let Some(CountedObject { fact, .. }) = newest else { return Ok(None) };
-                let Some(opened) = self.opener.open(&fact.uuid)? else { return Ok(None) };
-                let keys = candidate.keys.iter().collect::<HashSet<_>>();
-                let mut found = BTreeMap::new();
-                for indicator in indicators(opened.schema, &opened.view) {
-                    let common = ActivityTermKey::of_indicator(&indicator).filter(|(key, _)| keys.contains(key));
-                    let common = common.filter(|(_, value)| guard.check(value).is_none());
-                    found.extend(common.map(|(key, value)| (value.clone(), key)));
-                }
-                let Some(key) = found.values().next().copied() else { return Ok(None) };
-                let spread =
-                    Occurrences { objects: self.period.of_terms(&[key]).figure(spread.objects.count), ..spread };
-                let shown = found.keys().take(EXAMPLES_MAX).map(|value| clean(&value.to_string())).collect();
-                let values = TruncatedList { entries: shown, total: found.len() };
-                let entry = NewEntry {
-                    id: candidate.id.clone(),
-                    headline: format!(
-                        "{} countries report the same {}",
-                        spread.countries.len(),
-                        text::counted(found.len(), "value")
-                    ),
-                    detail: spread.reporters(),
-                    ..NewEntry::default()
-                };
-                let spread = admit(entries, entry, spread, &self.examples(candidate)?)?;
-                Ok(spread.map(|spread| ValueOverlap { entry: candidate.id.clone(), values, spread }))
-            },
+            |overlap: &ValueOverlap| &overlap.spread,
+            |entries, candidate| self.confirm_overlap(entries, candidate, &is_benign),
         )
+    }
+
+    /// Turns the values that some objects have in common into an entry of the report. Returns `None` if they have fewer
+    /// than two independent sources, are all benign or no longer visible, or were dropped by the analyst.
+    fn confirm_overlap(
+        &self,
+        entries: &mut EntryCollector<'_>,
+        candidate: &CorrelationCandidate,
+        is_benign: &dyn Fn(&Observable) -> bool,
+    ) -> Result<Option<ValueOverlap>, ServiceError> {
+        let mut spread = self.spread(candidate, &[])?;
+        if spread.independent_sources < 2 {
+            return Ok(None);
+        }
+
+        // The candidate has only hashes. Each of its objects contains all the values, so open just the newest.
+        let Some(newest) = self.objects(candidate).next() else { return Ok(None) };
+        let Some(opened) = self.opener.open(&newest.stats.uuid)? else { return Ok(None) };
+        let keys_by_value = find_values(&opened, &candidate.keys, is_benign);
+
+        // For the same reason, any one key selects all the objects.
+        let Some(key) = keys_by_value.values().next().copied() else { return Ok(None) };
+        spread.objects = self.period.of_terms(&[key]).figure(spread.objects.count);
+
+        let example_values = keys_by_value.keys().take(EXAMPLES_MAX).map(|value| clean(&value.to_string())).collect();
+        let values = TruncatedList { entries: example_values, total: keys_by_value.len() };
+        let value_count = text::counted(values.total, "value");
+        let entry = NewEntry {
+            id: candidate.id.clone(),
+            headline: format!("{} countries report the same {value_count}", spread.countries.len()),
+            detail: spread.format_reporters(),
+            ..NewEntry::default()
+        };
+        let Some(spread) = admit(entries, entry, spread, &self.examples(candidate)?)? else { return Ok(None) };
+        Ok(Some(ValueOverlap { entry: candidate.id.clone(), values, spread }))
     }
 
     pub(crate) fn vulnerabilities(
@@ -231,61 +263,67 @@ impl<'a> PeriodCorrelation<'a> {
         self.exploited.section(
             entries,
             VULNERABILITIES_MAX,
-            |it: &Vulnerability| &it.spread,
-            |entries, candidate| {
-                let examples = self.examples(candidate)?;
-                let known = candidate.keys.first().and_then(|key| self.opener.exploited_by_key(*key));
-                let (Some(known), Some(example)) = (known, examples.first()) else { return Ok(None) };
-                let spread = self.spread(candidate, &candidate.keys)?;
-                let others = spread.objects.count.saturating_sub(1);
-                let others =
-                    if others > 0 { format!(" and {}", text::counted(others, "other object")) } else { String::new() };
-                let detail = format!("Named in “{}”{others} · {}", example.named.title, spread.reporters());
-                let spread = admit(entries, exploited::entry(self.opener, known, &detail)?, spread, &examples)?;
-                Ok(spread.map(|spread| Vulnerability {
-                    id: known.cve.clone(),
-                    remark: exploited::remark(known),
-                    spread,
-                }))
-            },
+            |vulnerability: &Vulnerability| &vulnerability.spread,
+            |entries, candidate| self.confirm_vulnerability(entries, candidate),
         )
     }
 
+    /// Turns an exploited vulnerability into an entry of the report, unless it is no longer visible or was dropped.
+    fn confirm_vulnerability(
+        &self,
+        entries: &mut EntryCollector<'_>,
+        candidate: &CorrelationCandidate,
+    ) -> Result<Option<Vulnerability>, ServiceError> {
+        let examples = self.examples(candidate)?;
+        let Some(known) = candidate.keys.first().and_then(|key| self.opener.exploited_by_key(*key)) else {
+            return Ok(None);
+        };
+        let Some(example) = examples.first() else { return Ok(None) };
+
+        let spread = self.spread(candidate, &candidate.keys)?;
+        let others = match spread.objects.count.saturating_sub(1) {
+            0 => String::new(),
+            count => format!(" and {}", text::counted(count, "other object")),
+        };
+        let detail = format!("Named in “{}”{others} · {}", example.named.title, spread.format_reporters());
+
+        let entry = exploited::entry(self.opener, known, &detail)?;
+        let Some(spread) = admit(entries, entry, spread, &examples)? else { return Ok(None) };
+        Ok(Some(Vulnerability { id: known.cve.clone(), remark: exploited::remark(known), spread }))
+    }
+
     fn objects(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
-        candidate.objects.iter().rev().filter_map(|number| self.opener.counted.live.get(*number as usize))
+        candidate.objects.iter().rev().filter_map(|number| self.opener.snapshot.live.get(*number as usize))
     }
 
     /// The newest object of each country that is not dropped.
     fn newest_by_country(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
         let mut countries = BTreeSet::new();
         self.objects(candidate).filter(move |entry| {
-            let hub = self.opener.counted.classes.get(entry.class).and_then(|class| class.source.hub);
+            let hub = self.opener.snapshot.classes.get(entry.class).and_then(|class| class.source.hub);
             let country = self.opener.countries.get(hub);
-            !countries.contains(&country) && !self.opener.is_dropped(&entry.fact.uuid) && countries.insert(country)
+            !countries.contains(&country) && !self.opener.is_dropped(&entry.stats.uuid) && countries.insert(country)
         })
     }
 
     fn examples(&self, candidate: &CorrelationCandidate) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
         let newest = self.newest_by_country(candidate).take(EXAMPLES_MAX);
-        newest.filter_map(|entry| self.opener.open(&entry.fact.uuid).transpose()).collect()
+        newest.filter_map(|entry| self.opener.open(&entry.stats.uuid).transpose()).collect()
     }
 
-    /// Without examples. Sources are compared by the values that were counted for the audience, so no object is opened.
+    /// Counts the countries, hubs and independent sources of a candidate. The examples are left empty.
     fn spread(&self, candidate: &CorrelationCandidate, keys: &[ActivityTermKey]) -> Result<Occurrences, ServiceError> {
-        let ReportObjectReader { reader, audience, now, .. } = self.opener;
-        let mut known = self.sources.borrow_mut();
+        // The newest object of each country comes first, so that one busy country cannot fill the limit.
         let mut ids = BTreeSet::new();
-        let compared = self.newest_by_country(candidate).chain(self.objects(candidate));
-        let compared = Vec::from_iter(compared.filter(|entry| ids.insert(entry.id)).take(SOURCES_MAX));
-        for CountedObject { fact, id, .. } in compared.iter().copied() {
-            let Entry::Vacant(place) = known.entry(*id) else { continue };
-            let Some(handle) = reader.current(&fact.uuid)? else { continue };
-            let values = fact.keys(Some(*audience), *now).filter(|key| key.kind() == TermKeyKind::Value);
-            let grant = reader.visibility(&handle)?.grant().filter(|_| fact.source.hub.is_some());
-            place.insert(grant.map(|grant| ObjectSource::new(&handle, &grant, values)));
+        let by_priority = self.newest_by_country(candidate).chain(self.objects(candidate));
+        let compared = Vec::from_iter(by_priority.filter(|object| ids.insert(object.id)).take(SOURCES_MAX));
+        for object in &compared {
+            self.cache_source(object)?;
         }
-        let sources = Vec::from_iter(compared.iter().filter_map(|entry| known.get(&entry.id)?.as_ref()));
-        let groups = reader.source_grouper().group(&sources);
+
+        let cache = self.sources.borrow();
+        let sources = Vec::from_iter(compared.iter().filter_map(|object| cache.get(&object.id)?.as_ref()));
+        let groups = self.opener.reader.source_grouper().group(&sources);
         Ok(Occurrences {
             countries: countries_of(self.opener, &candidate.objects).into_iter().map(str::to_owned).collect(),
             independent_sources: groups.sources(),
@@ -294,6 +332,71 @@ impl<'a> PeriodCorrelation<'a> {
             examples: Vec::new(),
         })
     }
+
+    /// Caches an object's source. Sources are compared by the values counted for the audience, so no object is opened.
+    fn cache_source(&self, object: &CountedObject) -> Result<(), ServiceError> {
+        let ReportObjectReader { reader, audience, now, .. } = self.opener;
+        let mut cache = self.sources.borrow_mut();
+        let Entry::Vacant(slot) = cache.entry(object.id) else { return Ok(()) };
+        let Some(handle) = reader.current(&object.stats.uuid)? else { return Ok(()) };
+
+        let is_anonymous = object.stats.source.hub.is_none();
+        let values = object.stats.keys(Some(*audience), *now).filter(|key| key.kind() == TermKeyKind::Value);
+        let source = match reader.visibility(&handle)?.grant() {
+            Some(grant) if !is_anonymous => Some(ObjectSource::new(&handle, &grant, values)),
+            _ => None,
+        };
+        slot.insert(source);
+        Ok(())
+    }
+}
+
+/// Ranks the topics that objects from several countries mention.
+fn rank_topics(
+    opener: &ReportObjectReader<'_>,
+    mentions_by_topic: BTreeMap<ActivityTermKey, TopicMentions>,
+) -> CandidateRanking {
+    let mut ranking = CandidateRanking::default();
+    for (topic, TopicMentions { keys, mut objects }) in mentions_by_topic {
+        objects.sort_unstable();
+        objects.dedup();
+        if let Some(countries) = count_countries_if_several(opener, &objects) {
+            ranking.add(countries, topic.0, || format!("topic:{:x}", topic.0), &keys, &objects);
+        }
+    }
+    ranking
+}
+
+fn count_countries_if_several(opener: &ReportObjectReader<'_>, objects: &[u32]) -> Option<usize> {
+    if objects.len() < 2 {
+        return None;
+    }
+    let countries = countries_of(opener, objects).len();
+    (countries > 1).then_some(countries)
+}
+
+/// Identifies a set of objects. Their indices would not do, as they depend on objects that the audience may not see.
+fn hash_object_ids(opener: &ReportObjectReader<'_>, objects: &[u32]) -> u64 {
+    let ids = objects.iter().filter_map(|index| Some(opener.snapshot.live.get(*index as usize)?.id));
+    hash(&Vec::from_iter(ids))
+}
+
+/// Returns the object's values that have one of `keys` and are not benign, each with its key.
+fn find_values(
+    object: &AudienceFilteredObject<'_>,
+    keys: &[ActivityTermKey],
+    is_benign: &dyn Fn(&Observable) -> bool,
+) -> BTreeMap<Observable, ActivityTermKey> {
+    let keys: HashSet<_> = keys.iter().collect();
+    let mut values = BTreeMap::new();
+    for indicator in indicators(object.schema, &object.view) {
+        for (key, value) in ActivityTermKey::of_indicator(&indicator) {
+            if keys.contains(&key) && !is_benign(value) {
+                values.insert(value.clone(), key);
+            }
+        }
+    }
+    values
 }
 
 /// Adds the examples to `spread`, unless the entry is dropped.
@@ -303,17 +406,19 @@ fn admit(
     spread: Occurrences,
     examples: &[AudienceFilteredObject<'_>],
 ) -> Result<Option<Occurrences>, ServiceError> {
-    Ok(entries.admit(entry, examples)?.then(|| {
-        let examples = examples.iter().map(|opened| entries.used.name(ReportPart::Period, opened)).collect();
-        Occurrences { examples, ..spread }
-    }))
+    if !entries.admit(entry, examples)? {
+        return Ok(None);
+    }
+
+    let examples = examples.iter().map(|opened| entries.tracker.name(ReportPart::Period, opened)).collect();
+    Ok(Some(Occurrences { examples, ..spread }))
 }
 
 fn countries_of<'a>(opener: &ReportObjectReader<'a>, objects: &[u32]) -> BTreeSet<&'a str> {
-    let ReportObjectReader { counted, countries, .. } = *opener;
+    let ReportObjectReader { snapshot, countries, .. } = *opener;
     let mut classes =
-        Vec::from_iter(objects.iter().filter_map(|object| Some(counted.live.get(*object as usize)?.class)));
+        Vec::from_iter(objects.iter().filter_map(|object| Some(snapshot.live.get(*object as usize)?.class)));
     // Objects that arrive together mostly have one class.
     classes.dedup();
-    classes.into_iter().filter_map(|class| countries.get(counted.classes.get(class)?.source.hub)).collect()
+    classes.into_iter().filter_map(|class| countries.get(snapshot.classes.get(class)?.source.hub)).collect()
 }

@@ -1,6 +1,5 @@
 //! Builds a report from an activity snapshot and the draft.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use cresset_alerts::AlertService;
@@ -10,7 +9,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_ui::text;
 
-use crate::activity::{DAY_S, DailyCount, HISTORY_DAYS};
+use crate::activity::{DAY_S, DailyCount};
 use crate::bursts::Bursts;
 use crate::comparison::PeriodCorrelation;
 use crate::developments::{COMPARED_MAX, REPORT_FORMATS, reports, warnings};
@@ -19,9 +18,14 @@ use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::exploited::newly_exploited;
 use crate::first_page::{FirstPage, affected};
 use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart, UNTITLED};
-use crate::model::{CitedObject, CountRow, Report, ReportedWithdrawal};
+use crate::model::{
+    Campaign, CitedObject, Development, Report, ReportedAlert, ReportedWithdrawal, TruncatedList, ValueOverlap,
+    Vulnerability,
+};
+use crate::overview::Affected;
+use crate::period::ReportPeriod;
 use crate::request::ValidatedReportRequest;
-use crate::selection::ActivitySelection;
+use crate::selection::{ActivitySelection, LinkedCount};
 
 const WITHDRAWALS_MAX: usize = 10;
 
@@ -33,164 +37,214 @@ pub(crate) struct ComposedReport {
     pub(crate) bases: BTreeMap<String, EntryBasis>,
 }
 
-/// The daily counts of the period, and of as many days before it.
-struct PeriodCounts<'c> {
-    counts: &'c [DailyCount],
-    first_day: u64,
-    /// Whether the preceding period has complete data for comparison.
-    compares: bool,
+/// The sections of a [`Report`] that list entries or objects.
+struct Sections {
+    warnings: TruncatedList<ReportedAlert>,
+    campaigns: TruncatedList<Campaign>,
+    overlaps: TruncatedList<ValueOverlap>,
+    vulnerabilities: Option<TruncatedList<Vulnerability>>,
+    newly_exploited: TruncatedList<String>,
+    bursts: Bursts,
+    reports: TruncatedList<Development>,
+    affected: Affected,
+    withdrawn: LinkedCount,
+    withdrawals: Vec<ReportedWithdrawal>,
+}
+
+/// The objects that one part of the report counts.
+struct CountedPart<'c> {
+    part: ReportPart,
+    counts: Vec<&'c DailyCount>,
+    selection: ActivitySelection,
 }
 
 /// Builds the report, leaving the console address unset. Blocking.
 pub(crate) fn compose(
     opener: &ReportObjectReader<'_>,
     alerts: &AlertService,
-    scope: ValidatedReportRequest,
+    request: ValidatedReportRequest,
 ) -> Result<ComposedReport, ServiceError> {
-    let ValidatedReportRequest { first_day, last_day, audience, assessment, label } = scope;
-    let ReportObjectReader { counted, countries, draft, now, .. } = *opener;
-    let hub = &opener.context.hub;
-    let days = last_day + 1 - first_day;
-    let span = first_day * DAY_S..(last_day + 1) * DAY_S;
-    let period = ActivitySelection::default().for_audience(audience).reported_during(span.clone());
-    let all = counted.daily(Some(audience), last_day + 1, now);
-    let since = |day: u64| all.get(all.partition_point(|count| count.day < day)..).unwrap_or_default();
-    // Of the days before this one, only late arrivals are known.
-    let first_known = (now / DAY_S).saturating_sub(HISTORY_DAYS);
-    let current = since(first_day);
-    let compares = first_day >= first_known + days;
-    let periods = PeriodCounts { counts: since(first_day.saturating_sub(days).max(first_known)), first_day, compares };
-    let older =
-        Vec::from_iter(all.iter().filter(|it| it.day < first_day && (first_day..=last_day).contains(&it.arrived)));
-    let found = Bursts::find(since(first_known), countries, last_day, (days as usize / 7).max(1), &period);
+    let draft = opener.draft;
+    let period = ReportPeriod::new(opener.snapshot, &request, opener.now);
+    let mut entries = EntryCollector::new(opener);
 
-    let entries = &mut EntryCollector::new(opener);
-    entries.used.count(ReportPart::Assessment, label, Pap::Clear);
-    let has_texts = !draft.texts.is_empty() && entries.admit_text(draft.texts.label);
-    let texts = if has_texts { draft.texts.clone() } else { DraftTexts::default() };
-    let warnings = warnings(entries, alerts)?;
-    let comparison = PeriodCorrelation::of(opener, &period);
-    let campaigns = comparison.campaigns(entries)?;
-    let overlaps = comparison.overlaps(entries)?;
-    let vulnerabilities = comparison.vulnerabilities(entries)?;
-    let newly_exploited = newly_exploited(entries, first_day, last_day)?;
-    let bursts = bursts(entries, found)?;
-    let in_formats = current.iter().filter(|count| REPORT_FORMATS.contains(&count.format));
-    let report_count = in_formats.map(|count| count.objects as usize).sum();
-    let reports = reports(entries, &period, report_count)?;
-    let affected = affected(entries, current, &period, report_count > COMPARED_MAX)?;
-    let withdrawn_objects = period.arrived_during(span.clone()).withdrawn();
-    let (withdrawn, withdrawals) = withdrawals(opener, &withdrawn_objects, &mut entries.used)?;
+    // The draft's texts are used only if the audience may read them. An assessment in the request takes precedence.
+    entries.tracker.count(ReportPart::Assessment, request.label, Pap::Clear);
+    let uses_texts = !draft.texts.is_empty() && entries.admit_text(draft.texts.label);
+    let mut texts = if uses_texts { draft.texts.clone() } else { DraftTexts::default() };
+    if !request.assessment.is_empty() {
+        texts.assessment = request.assessment;
+    }
 
-    // Burst detection uses all earlier weeks, so their labels affect the report's label.
-    let compared_from =
-        if bursts.judged_weeks > 0 { first_known } else { first_day.saturating_sub(days).max(first_known) };
-    let earlier = since(compared_from).iter().filter(|count| count.day < first_day);
-    let counted_parts = [
-        (ReportPart::Period, Vec::from_iter(current), period.clone()),
-        (ReportPart::Older, older.clone(), period.older()),
-        (ReportPart::Earlier, earlier.collect(), period.reported_during(compared_from * DAY_S..span.start)),
-    ];
-    count_labels(opener, &mut entries.used, &counted_parts)?;
+    // Whatever the report cites or counts raises its label.
+    let sections = collect_sections(&mut entries, alerts, &period)?;
+    count_labels(opener, &mut entries.tracker, &list_counted_parts(&period, &sections.bursts))?;
+    entries.sort_pinned_first();
 
-    let classes = counted.classes_on(first_day..last_day + 1, Some(audience), now);
-    let lacking = classes.filter(|(_, class, _)| class.lacks_terms && class.seen(Some(audience), now).is_some());
-    let lacking = lacking.map(|((day, _), ..)| day).max().map(text::date).map(|day| {
-        format!("There were too many values to compare, so some values from {day} or earlier were left out.")
-    });
-    let catalogue = opener.exploited;
-    let outdated = catalogue.warning(UnixSeconds(now)).filter(|_| catalogue.is_loaded()).map(text::sentence);
-    let day_row = |day: u64| {
-        let objects = since(day).iter().take_while(|count| count.day == day).map(|count| count.objects).sum();
-        let figure = period.reported_during(day * DAY_S..(day + 1) * DAY_S).figure(objects);
-        CountRow { name: text::date(day), figure, before: None }
-    };
-    entries.collected.sort_by_key(|entry| {
-        let place = draft.pins().position(|id| id == entry.shown.id);
-        (entry.shown.state == EntryState::Dropped, place.unwrap_or(usize::MAX))
-    });
-    let FirstPage { key_points, suggests_key_points, actions, suggests_actions } =
-        FirstPage::of(&entries.collected, &texts);
-    let view = draft_view(entries, !has_texts && !draft.texts.is_empty(), span.start)?;
-    let used = &entries.used;
-    let report = Report {
-        country: countries.get(Some(hub.id())).unwrap_or_default().to_owned(),
-        hub: hub.domain().unwrap_or_else(|| hub.name()),
-        console: None,
-        first_day: text::date(first_day),
-        last_day: text::date(last_day),
-        days,
-        shared: audience.is_shared,
-        tlp: used.tlp(),
-        label_origin: used.origin(audience),
-        pap: used.pap.to_string(),
-        conditions: used.conditions(),
-        key_points,
-        suggests_key_points,
-        affected,
-        actions,
-        suggests_actions,
-        assessment: if assessment.is_empty() { texts.assessment } else { assessment },
-        objects: periods.total("Objects", &period, |count| count.objects),
-        older: period.older().figure(older.iter().map(|count| count.objects).sum()),
-        indicators: periods.total("Indicators", &period.with_indicators(), |count| count.indicators),
-        daily: (first_day..=last_day).map(day_row).collect(),
-        warnings,
-        reports,
-        bursts,
-        sectors: periods.ranking(|count| count.sectors.iter(), |it| (text::sector_name(it), period.of_sectors([it]))),
-        sources: periods
-            .ranking(|count| [countries.get(count.hub)], |it| (text::source(it), period.of_countries([it]))),
-        campaigns,
-        overlaps,
-        vulnerabilities: (catalogue.is_loaded() || vulnerabilities.total > 0).then_some(vulnerabilities),
-        newly_exploited,
-        withdrawn: withdrawn_objects.figure(withdrawn),
-        withdrawals,
-        entries: view.entries.iter().filter(|entry| entry.state != EntryState::Dropped).cloned().collect(),
-        notes: lacking.into_iter().chain(outdated).collect(),
-        inputs: used.inputs.clone(),
-    };
+    let are_texts_withheld = !uses_texts && !draft.texts.is_empty();
+    let view = draft_view(&entries, are_texts_withheld, period.time_span().start)?;
+    let report = assemble_report(&entries, &period, sections, texts);
     let bases = entries.collected.iter().map(|entry| (entry.shown.id.clone(), entry.basis.clone())).collect();
     Ok(ComposedReport { report, draft: view, bases })
 }
 
-impl PeriodCounts<'_> {
-    fn total(&self, name: &str, selection: &ActivitySelection, value: impl Fn(&DailyCount) -> u64) -> CountRow {
-        let sum = |is_now: bool| -> u64 {
-            self.counts.iter().filter(|count| (count.day >= self.first_day) == is_now).map(&value).sum()
-        };
-        let before = self.compares.then(|| sum(false));
-        CountRow { name: name.to_owned(), figure: selection.figure(sum(true)), before }
-    }
+/// Builds each section of the report, and adds its entries to `entries`. The order matters: an entry that several
+/// sections have is described by the first.
+fn collect_sections(
+    entries: &mut EntryCollector<'_>,
+    alerts: &AlertService,
+    period: &ReportPeriod,
+) -> Result<Sections, ServiceError> {
+    let opener = entries.opener;
+    let selection = &period.selection;
+    let warnings = warnings(entries, alerts)?;
 
-    /// Counts objects per key, in descending order.
-    fn ranking<K: Ord, I: IntoIterator<Item = K>>(
-        &self,
-        keys: impl Fn(&DailyCount) -> I,
-        describe: impl Fn(K) -> (String, ActivitySelection),
-    ) -> Vec<CountRow> {
-        let mut sums = BTreeMap::<K, (u64, u64)>::new();
-        for count in self.counts {
-            for key in keys(count) {
-                let (now, before) = sums.entry(key).or_default();
-                *(if count.day >= self.first_day { now } else { before }) += count.objects;
-            }
-        }
-        let rows = sums.into_iter().filter(|(_, (now, _))| *now > 0).map(|(key, (now, before))| {
-            let (name, selection) = describe(key);
-            CountRow { name, figure: selection.figure(now), before: self.compares.then_some(before) }
-        });
-        let mut rows: Vec<CountRow> = rows.collect();
-        rows.sort_by_key(|row| Reverse(row.figure.count));
-        rows
+    let correlation = PeriodCorrelation::of(opener, selection);
+    let campaigns = correlation.campaigns(entries)?;
+    let overlaps = correlation.overlaps(entries)?;
+    let vulnerabilities = correlation.vulnerabilities(entries)?;
+    let newly_exploited = newly_exploited(entries, period.first_day, period.last_day)?;
+    let bursts = bursts(entries, period)?;
+
+    let report_counts = period.current_counts().iter().filter(|count| REPORT_FORMATS.contains(&count.format));
+    let report_count = report_counts.map(|count| count.objects as usize).sum();
+    let reports = reports(entries, selection, report_count)?;
+
+    // Who is affected follows from all the entries above.
+    let is_partial = report_count > COMPARED_MAX;
+    let affected = affected(entries, period.current_counts(), selection, is_partial)?;
+
+    let withdrawn_objects = selection.arrived_during(period.time_span()).withdrawn();
+    let (withdrawn_count, withdrawals) = withdrawals(opener, &withdrawn_objects, &mut entries.tracker)?;
+
+    // Without a catalogue, an empty section would wrongly suggest that nothing is exploited.
+    let shows_vulnerabilities = opener.exploited.is_loaded() || vulnerabilities.total > 0;
+    Ok(Sections {
+        warnings,
+        campaigns,
+        overlaps,
+        vulnerabilities: shows_vulnerabilities.then_some(vulnerabilities),
+        newly_exploited,
+        bursts,
+        reports,
+        affected,
+        withdrawn: withdrawn_objects.figure(withdrawn_count),
+        withdrawals,
+    })
+}
+
+/// Puts the finished sections, the analyst's texts and the period's figures together into a report.
+fn assemble_report(
+    entries: &EntryCollector<'_>,
+    period: &ReportPeriod,
+    sections: Sections,
+    texts: DraftTexts,
+) -> Report {
+    let EntryCollector { opener, tracker, collected, .. } = entries;
+    let hub = &opener.context.hub;
+    let first_page = FirstPage::of(collected, &texts);
+    let late_arrivals = period.late_arrival_counts().map(|count| count.objects).sum();
+    let listed_entries = collected.iter().filter(|entry| entry.shown.state != EntryState::Dropped);
+
+    Report {
+        country: opener.countries.get(Some(hub.id())).unwrap_or_default().to_owned(),
+        hub: hub.domain().unwrap_or_else(|| hub.name()),
+        console: None,
+        first_day: text::date(period.first_day),
+        last_day: text::date(period.last_day),
+        days: period.day_count(),
+        shared: opener.audience.is_shared,
+
+        // The report inherits the markings of everything that it has used.
+        tlp: tracker.tlp(),
+        label_origin: tracker.origin(opener.audience),
+        pap: tracker.pap.to_string(),
+        conditions: tracker.conditions(),
+        inputs: tracker.inputs.clone(),
+
+        key_points: first_page.key_points,
+        suggests_key_points: first_page.suggests_key_points,
+        actions: first_page.actions,
+        suggests_actions: first_page.suggests_actions,
+        assessment: texts.assessment,
+
+        objects: period.count_objects(),
+        older: period.selection.older().figure(late_arrivals),
+        indicators: period.count_indicators(),
+        daily: period.count_objects_by_day(),
+        sectors: period.rank_sectors(),
+        sources: period.rank_countries(opener.countries),
+
+        affected: sections.affected,
+        warnings: sections.warnings,
+        reports: sections.reports,
+        bursts: sections.bursts,
+        campaigns: sections.campaigns,
+        overlaps: sections.overlaps,
+        vulnerabilities: sections.vulnerabilities,
+        newly_exploited: sections.newly_exploited,
+        withdrawn: sections.withdrawn,
+        withdrawals: sections.withdrawals,
+        entries: listed_entries.map(|entry| entry.shown.clone()).collect(),
+        notes: describe_incomplete_data(opener, period),
     }
 }
 
-fn bursts(entries: &mut EntryCollector<'_>, mut bursts: Bursts) -> Result<Bursts, ServiceError> {
+/// Returns notes on values that were dropped to save memory, and on an outdated catalogue.
+fn describe_incomplete_data(opener: &ReportObjectReader<'_>, period: &ReportPeriod) -> Vec<String> {
+    let ReportObjectReader { snapshot, exploited, audience, now, .. } = *opener;
+    let mut notes = Vec::new();
+
+    let classes = snapshot.classes_on(period.first_day..period.last_day + 1, Some(audience), now);
+    let incomplete = classes.filter(|(_, class, _)| class.lacks_terms && class.seen(Some(audience), now).is_some());
+    if let Some(day) = incomplete.map(|((day, _), ..)| day).max().map(text::date) {
+        notes.push(format!(
+            "There were too many values to compare, so some values from {day} or earlier were left out."
+        ));
+    }
+
+    if let Some(warning) = exploited.warning(UnixSeconds(now))
+        && exploited.is_loaded()
+    {
+        notes.push(text::sentence(warning));
+    }
+    notes
+}
+
+/// Lists the objects that the report's figures count: those of the period, late arrivals, and those compared with.
+fn list_counted_parts<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [CountedPart<'c>; 3] {
+    // Burst detection uses all earlier weeks, so their labels affect the report's label.
+    let compared_from = if bursts.judged_weeks > 0 { period.first_known_day } else { period.first_compared_day() };
+    let earlier = period.counts_since(compared_from).iter().filter(|count| count.day < period.first_day);
+
+    [
+        CountedPart {
+            part: ReportPart::Period,
+            counts: Vec::from_iter(period.current_counts()),
+            selection: period.selection.clone(),
+        },
+        CountedPart {
+            part: ReportPart::Older,
+            counts: period.late_arrival_counts().collect(),
+            selection: period.selection.older(),
+        },
+        CountedPart {
+            part: ReportPart::Earlier,
+            counts: earlier.collect(),
+            selection: period.selection.reported_during(compared_from * DAY_S..period.time_span().start),
+        },
+    ]
+}
+
+/// Detects the bursts in the period's weeks, and keeps those that the analyst has not dropped.
+fn bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Result<Bursts, ServiceError> {
+    let history = period.counts_since(period.first_known_day);
+    let weeks = (period.day_count() as usize / 7).max(1);
+    let mut bursts = Bursts::find(history, entries.opener.countries, period.last_day, weeks, &period.selection);
+
     for burst in std::mem::take(&mut bursts.found) {
         let entry = NewEntry {
-            id: burst.entry(),
+            id: burst.entry_id(),
             kind: EntryKind::Burst,
             headline: format!("{}: unusually many reports", burst.subject()),
             detail: format!(
@@ -208,28 +262,36 @@ fn bursts(entries: &mut EntryCollector<'_>, mut bursts: Bursts) -> Result<Bursts
     Ok(bursts)
 }
 
-/// Raises the labels to those of the counted objects, and finds the objects that have the strictest. Call it last.
+/// Raises the report's labels to those of the counted objects, and records which objects have the strictest. Call
+/// it after everything else that can raise the label.
 fn count_labels(
     opener: &ReportObjectReader<'_>,
-    used: &mut ReportInputTracker,
-    parts: &[(ReportPart, Vec<&DailyCount>, ActivitySelection)],
+    tracker: &mut ReportInputTracker,
+    parts: &[CountedPart<'_>],
 ) -> Result<(), ServiceError> {
-    for (part, counts, _) in parts {
+    for CountedPart { part, counts, .. } in parts {
         for count in counts {
-            used.count(*part, count.tlp, count.pap);
+            tracker.count(*part, count.tlp, count.pap);
         }
     }
-    let top = used.tlp();
-    for (part, counts, selection) in parts.iter().filter(|_| top > Tlp::Clear) {
-        let objects: u64 = counts.iter().filter(|count| count.tlp == top).map(|count| count.objects).sum();
+
+    let strictest = tracker.tlp();
+    if strictest == Tlp::Clear {
+        return Ok(());
+    }
+
+    // Let the analyst see why the report has its label.
+    for CountedPart { part, counts, selection } in parts {
+        let objects: u64 = counts.iter().filter(|count| count.tlp == strictest).map(|count| count.objects).sum();
         if objects == 0 {
             continue;
         }
-        let selection = selection.at_least(top);
-        used.count(*part, top, Pap::Clear).objects = Some(selection.figure(objects));
+
+        let selection = selection.at_least(strictest);
+        tracker.count(*part, strictest, Pap::Clear).objects = Some(selection.figure(objects));
         if !opener.audience.is_shared {
             for opened in opener.open_examples(&selection, LABEL_EXAMPLES_MAX)? {
-                used.name(*part, &opened);
+                tracker.name(*part, &opened);
             }
         }
     }
@@ -237,22 +299,7 @@ fn count_labels(
 }
 
 fn draft_view(entries: &EntryCollector<'_>, lacks_texts: bool, period_start: u64) -> Result<DraftView, ServiceError> {
-    let Draft { texts, revision, changed, choices } = entries.opener.draft;
-    let mut absent_pins = 0_usize;
-    for choice in choices.iter().filter(|choice| choice.state == EntryState::Pinned && !entries.has(&choice.entry)) {
-        absent_pins += usize::from(entries.reader_sees(&choice.basis)?);
-    }
-    let comments = entries.withheld_comments;
-    let stale = changed.filter(|changed| *changed < period_start && !(texts.is_empty() && choices.is_empty()));
-    let warnings = [
-        stale.map(|changed| format!("The draft was last changed on {}, before this period.", text::date(changed / DAY_S))),
-        lacks_texts.then(|| format!("Left out for this audience: your texts, which are {}.", texts.label)),
-        (comments > 0).then(|| {
-            let count = text::counted(comments, "comment");
-            format!("Left out for this audience: {count}. A comment keeps the label that the texts and its entry had when it was saved.")
-        }),
-        (absent_pins > 0).then(|| format!("Not in this period or not for this audience: {}.", text::counted(absent_pins, "pin"))),
-    ];
+    let Draft { texts, revision, changed, .. } = entries.opener.draft;
     Ok(DraftView {
         revision: *revision,
         changed: *changed,
@@ -261,37 +308,90 @@ fn draft_view(entries: &EntryCollector<'_>, lacks_texts: bool, period_start: u64
         assessment: texts.assessment.clone(),
         label: texts.label,
         entries: entries.collected.iter().map(|entry| entry.shown.clone()).collect(),
-        warnings: warnings.into_iter().flatten().collect(),
+        warnings: list_draft_warnings(entries, lacks_texts, period_start)?,
     })
+}
+
+/// Warns the analyst of an outdated draft, and of the texts, comments and pins that this report leaves out.
+fn list_draft_warnings(
+    entries: &EntryCollector<'_>,
+    lacks_texts: bool,
+    period_start: u64,
+) -> Result<Vec<String>, ServiceError> {
+    let Draft { texts, changed, choices, .. } = entries.opener.draft;
+    let mut warnings = Vec::new();
+
+    let is_empty = texts.is_empty() && choices.is_empty();
+    if let Some(changed) = *changed
+        && changed < period_start
+        && !is_empty
+    {
+        warnings.push(format!("The draft was last changed on {}, before this period.", text::date(changed / DAY_S)));
+    }
+
+    if lacks_texts {
+        warnings.push(format!("Left out for this audience: your texts, which are {}.", texts.label));
+    }
+    if entries.withheld_comments > 0 {
+        let count = text::counted(entries.withheld_comments, "comment");
+        warnings.push(format!(
+            "Left out for this audience: {count}. A comment keeps the label that the texts and its entry had \
+             when it was saved."
+        ));
+    }
+
+    // A pin on something that is hidden from the reader is not counted, because that would reveal it.
+    let mut absent_pins = 0_usize;
+    for choice in choices {
+        if choice.state == EntryState::Pinned && !entries.has(&choice.entry) && entries.reader_sees(&choice.basis)? {
+            absent_pins += 1;
+        }
+    }
+    if absent_pins > 0 {
+        warnings.push(format!("Not in this period or not for this audience: {}.", text::counted(absent_pins, "pin")));
+    }
+
+    Ok(warnings)
 }
 
 /// Returns the number of withdrawals and the most recent ones.
 fn withdrawals(
     opener: &ReportObjectReader<'_>,
     selection: &ActivitySelection,
-    used: &mut ReportInputTracker,
+    tracker: &mut ReportInputTracker,
 ) -> Result<(u64, Vec<ReportedWithdrawal>), ServiceError> {
     let mut total = 0;
     let mut latest = Vec::new();
-    for (fact, _) in selection.facts(opener.counted, opener.countries, opener.now) {
+
+    for (stats, _) in selection.facts(opener.snapshot, opener.countries, opener.now) {
+        // A withdrawal raises the report's labels even if it is only counted.
         total += 1;
-        if let Some(seen) = fact.seen(selection.audience, opener.now) {
-            used.count(ReportPart::Withdrawals, seen.tlp, seen.pap);
+        if let Some(totals) = stats.seen(selection.audience, opener.now) {
+            tracker.count(ReportPart::Withdrawals, totals.tlp, totals.pap);
         }
         if latest.len() >= WITHDRAWALS_MAX {
             continue;
         }
-        let class = opener.context.withdrawals.class_of(&fact.uuid)?;
+
+        let class = opener.context.withdrawals.class_of(&stats.uuid)?;
         // Show the title only if the object was withdrawn as a mistake (otherwise it must be destroyed), and never to other hubs.
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
-        let opened = if has_title { opener.open_withdrawn(&fact.uuid)? } else { None };
-        let country = opener.countries.get(fact.source.hub).map(str::to_owned);
-        let untitled = CitedObject { uuid: fact.uuid.hyphenated(), title: UNTITLED.to_owned(), country };
+        let opened = if has_title { opener.open_withdrawn(&stats.uuid)? } else { None };
+        let object = match opened {
+            Some(opened) => tracker.name(ReportPart::Withdrawals, &opened),
+            None => CitedObject {
+                uuid: stats.uuid.hyphenated(),
+                title: UNTITLED.to_owned(),
+                country: opener.countries.get(stats.source.hub).map(str::to_owned),
+            },
+        };
+
         latest.push(ReportedWithdrawal {
-            object: opened.map_or(untitled, |opened| used.name(ReportPart::Withdrawals, &opened)),
-            day: text::date(fact.withdrawn.unwrap_or(fact.time).0 / DAY_S),
+            object,
+            day: text::date(stats.withdrawn.unwrap_or(stats.time).0 / DAY_S),
             class: class.map_or("unknown", class_name).to_owned(),
         });
     }
+
     Ok((total, latest))
 }

@@ -63,20 +63,20 @@ pub(crate) fn routes(context: GatewayContext, reports: Arc<ReportService>) -> Ro
 }
 
 async fn report(State((context, reports)): Service, body: Body) -> ApiResult<Report> {
-    let order: ControlReportRequest = read_json(body, REPORT_BYTES_MAX).await?;
-    let principal = principal_of(&context, order.account.as_deref())?;
-    Ok(Json(reports.composed(Author::Staff, principal, &order.report, None, COUNT_WAIT).await?.report))
+    let request: ControlReportRequest = read_json(body, REPORT_BYTES_MAX).await?;
+    let principal = principal_of(&context, request.account.as_deref())?;
+    Ok(Json(reports.composed(Author::Staff, principal, &request.report, None, COUNT_WAIT).await?.report))
 }
 
 async fn draft(State((context, reports)): Service, body: Body) -> ApiResult<DraftView> {
-    let order: ControlDraftRequest = read_json(body, REPORT_BYTES_MAX).await?;
-    let principal = principal_of(&context, order.account.as_deref())?;
-    Ok(Json(reports.edit(principal, &order.change).await?))
+    let request: ControlDraftRequest = read_json(body, REPORT_BYTES_MAX).await?;
+    let principal = principal_of(&context, request.account.as_deref())?;
+    Ok(Json(reports.edit(principal, &request.change).await?))
 }
 
 async fn objects(State((context, reports)): Service, body: Body) -> ApiResult<ReportObjectPage> {
-    let order: ReportObjectsRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let principal = principal_of(&context, order.account.as_deref())?;
-    let selection = ActivitySelection::parse(&order.query)?;
-    Ok(Json(reports.objects(principal, selection, order.page, COUNT_WAIT).await?))
+    let request: ReportObjectsRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let principal = principal_of(&context, request.account.as_deref())?;
+    let selection = ActivitySelection::parse(&request.query)?;
+    Ok(Json(reports.objects(principal, selection, request.page, COUNT_WAIT).await?))
 }

@@ -32,48 +32,75 @@ const REPORTS_MAX: usize = 10;
 const WARNINGS_MAX: usize = 25;
 const SUBJECTS_MAX: usize = 4;
 
+/// Lists the open warnings that the audience may see, except those that the analyst has dropped.
 pub(crate) fn warnings(
     entries: &mut EntryCollector<'_>,
     alerts: &AlertService,
 ) -> Result<TruncatedList<ReportedAlert>, ServiceError> {
     let opener = entries.opener;
     let mut section = TruncatedList { entries: Vec::new(), total: 0 };
+
     for entry in open_warnings(alerts, &opener.reader)? {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
         let Some(opened) = opener.open(&uuid)? else { continue };
-        let Some(Alert { severity, title, countries, sectors, .. }) = Alert::from_view(&opened.view) else { continue };
+        let Some(alert) = Alert::from_view(&opened.view) else { continue };
         let concerned = opener.concerned_by(&opened)?;
+
+        // Beyond the limit a warning is only counted, unless the analyst has decided something about it.
         if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.choice(&opened.named.uuid).is_none() {
             section.total += 1;
-            entries.used.count_all(ReportPart::Warnings, &opened);
+            entries.tracker.count_all(ReportPart::Warnings, &opened);
             entries.concerned.extend(concerned);
             continue;
         }
-        let object = opened.named.clone();
-        let object = if title.trim().is_empty() { object } else { CitedObject { title: clean(&title), ..object } };
-        let named_sectors = Sectors::named(|name| sectors.iter().any(|sector| sector == name));
-        let cleaned = |names: Vec<String>| names.iter().map(|name| clean(name)).collect();
-        let day = text::date(entry.stored / DAY_S);
-        let alert = ReportedAlert { object, severity, day, countries: cleaned(countries), sectors: cleaned(sectors) };
-        let affects = Some(alert.affects()).filter(|names| !names.is_empty());
-        let scope = affects.as_ref().map(|names| format!(" (affected: {names})")).unwrap_or_default();
-        let detail = format!("Open warning of {severity} severity · {}, {}", alert.object.source(), alert.day);
-        let new = NewEntry {
-            id: alert.object.uuid.clone(),
-            kind: if severity >= Severity::High { EntryKind::SevereWarning } else { EntryKind::Warning },
-            headline: alert.object.title.clone(),
-            detail: Vec::from_iter([detail].into_iter().chain(affects)).join(" · "),
-            action: Some(format!("Pass on the warning “{}”{scope}.", alert.object.title)),
-            sectors: named_sectors,
-            concerned,
-        };
-        if entries.admit(new, std::slice::from_ref(&opened))? {
-            entries.used.name(ReportPart::Warnings, &opened);
+
+        let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
+        let warning = describe_alert(&alert, opened.named.clone(), entry.stored);
+        let new_entry = build_warning_entry(&warning, sectors, concerned);
+        if entries.admit(new_entry, std::slice::from_ref(&opened))? {
+            entries.tracker.name(ReportPart::Warnings, &opened);
             section.total += 1;
-            section.entries.push(alert);
+            section.entries.push(warning);
         }
     }
+
     Ok(section)
+}
+
+/// Describes an alert for the report, with its untrusted texts cleaned.
+fn describe_alert(alert: &Alert, mut object: CitedObject, stored_at: u64) -> ReportedAlert {
+    if !alert.title.trim().is_empty() {
+        object.title = clean(&alert.title);
+    }
+
+    ReportedAlert {
+        object,
+        severity: alert.severity,
+        day: text::date(stored_at / DAY_S),
+        countries: alert.countries.iter().map(|name| clean(name)).collect(),
+        sectors: alert.sectors.iter().map(|name| clean(name)).collect(),
+    }
+}
+
+fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTreeSet<ObjectUuid>) -> NewEntry {
+    let ReportedAlert { object, severity, day, .. } = warning;
+    let mut detail = format!("Open warning of {severity} severity · {}, {day}", object.source());
+    let mut scope = String::new();
+    let affected = warning.format_affected();
+    if !affected.is_empty() {
+        scope = format!(" (affected: {affected})");
+        detail = [detail, affected].join(" · ");
+    }
+
+    NewEntry {
+        id: object.uuid.clone(),
+        kind: if *severity >= Severity::High { EntryKind::SevereWarning } else { EntryKind::Warning },
+        headline: object.title.clone(),
+        detail,
+        action: Some(format!("Pass on the warning “{}”{scope}.", object.title)),
+        sectors,
+        concerned,
+    }
 }
 
 /// Lists the pinned objects, and the leading ones of the `total` reports in `period`. Call it after [`warnings`].
@@ -84,58 +111,77 @@ pub(crate) fn reports(
 ) -> Result<TruncatedList<Development>, ServiceError> {
     let opener = entries.opener;
     let draft = entries.opener.draft;
+
     let mut section = TruncatedList { entries: Vec::new(), total: 0 };
     for uuid in draft.pins().filter_map(|id| ObjectUuid::parse_hyphenated(id).ok()) {
         section.entries.extend(list(entries, &uuid, ReportPart::Pinned)?);
     }
     let pinned = section.entries.len();
+
     // Other hubs have the same objects, and a shared report is withdrawn with each one that it names.
     if opener.audience.is_shared {
         return Ok(TruncatedList { total: pinned, ..section });
     }
+
+    // Pinned and dropped objects do not compete for the remaining places.
     let mut leading = ranked(opener, period);
     let is_decided = |uuid: &ObjectUuid| draft.state(&uuid.hyphenated()) != EntryState::Listed;
     let decided = Vec::from_iter(leading.extract_if(.., |uuid| is_decided(uuid)));
     leading.truncate(COMPARED_MAX);
     if opener.concerns.is_some() {
-        let mut compared = Vec::new();
-        for uuid in leading {
-            let concerned =
-                opener.open(&uuid)?.map(|opened| opener.concerned_by(&opened)).transpose()?.unwrap_or_default();
-            compared.push((concerned.len(), uuid));
-            entries.concerned.extend(concerned);
-        }
-        compared.sort_by_key(|(concerned, _)| Reverse(*concerned));
-        leading = compared.into_iter().map(|(_, uuid)| uuid).collect();
+        leading = sort_by_constituents_concerned(entries, leading)?;
     }
+
+    // An object with a comment is listed even beyond the limit.
     for (rank, uuid) in leading.iter().enumerate() {
         if rank < REPORTS_MAX || draft.choice(&uuid.hyphenated()).is_some() {
             section.entries.extend(list(entries, uuid, ReportPart::Period)?);
         }
     }
-    // The analyst can restore the dropped ones.
+
+    // Collect the dropped objects too, without listing them, so that the analyst can restore them.
     for uuid in &decided {
         list(entries, uuid, ReportPart::Period)?;
     }
+
     Ok(TruncatedList { total: total.saturating_sub(decided.len()) + pinned, ..section })
+}
+
+/// Puts first the objects that concern the most constituents, and adds all of those constituents to `entries`.
+fn sort_by_constituents_concerned(
+    entries: &mut EntryCollector<'_>,
+    objects: Vec<ObjectUuid>,
+) -> Result<Vec<ObjectUuid>, ServiceError> {
+    let mut compared = Vec::new();
+    for uuid in objects {
+        let concerned = match entries.opener.open(&uuid)? {
+            Some(opened) => entries.opener.concerned_by(&opened)?,
+            None => BTreeSet::new(),
+        };
+        compared.push((concerned.len(), uuid));
+        entries.concerned.extend(concerned);
+    }
+
+    compared.sort_by_key(|(concerned, _)| Reverse(*concerned));
+    Ok(compared.into_iter().map(|(_, uuid)| uuid).collect())
 }
 
 /// First those that name an exploited vulnerability, then an actor or malware, then a sector; otherwise the newest.
 fn ranked(opener: &ReportObjectReader<'_>, period: &ActivitySelection) -> Vec<ObjectUuid> {
     let ReportObjectReader { audience, now, .. } = *opener;
     let reports = period.of_formats(REPORT_FORMATS);
-    let facts = reports.facts(opener.counted, opener.countries, now).map(|(fact, _)| fact);
-    let mut facts = Vec::from_iter(facts.filter(|fact| !fact.is_report).take(RANKED_MAX));
-    facts.sort_by_cached_key(|fact| {
-        let is_exploited = fact.subjects(audience, now).any(|key| opener.exploited_by_key(key).is_some());
-        let has_topic = fact.subjects(audience, now).any(|key| key.kind() == TermKeyKind::Topic);
-        let has_sector = fact.seen(Some(audience), now).is_some_and(|seen| seen.sectors != Sectors::default());
+    let objects = reports.facts(opener.snapshot, opener.countries, now).map(|(stats, _)| stats);
+    let mut objects = Vec::from_iter(objects.filter(|stats| !stats.is_report).take(RANKED_MAX));
+    objects.sort_by_cached_key(|stats| {
+        let is_exploited = stats.subjects(audience, now).any(|key| opener.exploited_by_key(key).is_some());
+        let has_topic = stats.subjects(audience, now).any(|key| key.kind() == TermKeyKind::Topic);
+        let has_sector = stats.seen(Some(audience), now).is_some_and(|seen| seen.sectors != Sectors::default());
         Reverse((is_exploited, has_topic, has_sector))
     });
-    facts.into_iter().map(|fact| fact.uuid).collect()
+    objects.into_iter().map(|stats| stats.uuid).collect()
 }
 
-/// `None` if the object is hidden, dropped or already listed.
+/// Opens an object and adds it to the report's entries. Returns `None` if it is hidden, dropped or already listed.
 fn list(
     entries: &mut EntryCollector<'_>,
     uuid: &ObjectUuid,
@@ -145,17 +191,19 @@ fn list(
     if entries.has(&uuid.hyphenated()) {
         return Ok(None);
     }
+
     let Some(opened) = opener.open(uuid)? else { return Ok(None) };
     let (development, sectors) = describe(opener, &opened);
     let concerned = opener.concerned_by(&opened)?;
     let title = &development.object.title;
-    let action = (!concerned.is_empty()).then(|| {
-        format!(
-            "Ask the {} concerned to check their systems against “{title}”.",
-            text::counted(concerned.len(), "constituent")
-        )
-    });
-    let new = NewEntry {
+    let action = if concerned.is_empty() {
+        None
+    } else {
+        let constituents = text::counted(concerned.len(), "constituent");
+        Some(format!("Ask the {constituents} concerned to check their systems against “{title}”."))
+    };
+
+    let entry = NewEntry {
         id: development.object.uuid.clone(),
         kind: EntryKind::Report,
         headline: title.clone(),
@@ -164,15 +212,20 @@ fn list(
         sectors,
         concerned,
     };
-    if !entries.admit(new, std::slice::from_ref(&opened))? {
+    if !entries.admit(entry, std::slice::from_ref(&opened))? {
         return Ok(None);
     }
-    entries.used.name(part, &opened);
+
+    // Citing the object makes the report inherit its markings.
+    entries.tracker.name(part, &opened);
     Ok(Some(development))
 }
 
+/// Summarises an object by its date, its sectors, and a few of the subjects that it names.
 fn describe(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>) -> (Development, Sectors) {
     let AudienceFilteredObject { view, schema, .. } = opened;
+
+    // Subjects are actors, malware and campaigns, and those vulnerabilities that are known to be exploited.
     let mut sectors = Sectors::default();
     let mut subjects = BTreeSet::new();
     for unit in view.units().iter() {
@@ -184,12 +237,15 @@ fn describe(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>
             }
         }
     }
+
+    // Subjects of different kinds can have the same name.
     let mut names = Vec::new();
     for name in subjects.iter().map(|topic| clean(&topic.name)) {
         if names.len() < SUBJECTS_MAX && !names.contains(&name) {
             names.push(name);
         }
     }
+
     let times = ObjectTimes::new(StatedDates::of(*schema, view.units()), opened.received);
     let development = Development {
         object: opened.named.clone(),

@@ -53,7 +53,7 @@ pub(crate) struct CollectedEntry {
 
 pub(crate) struct EntryCollector<'a> {
     pub(crate) opener: &'a ReportObjectReader<'a>,
-    pub(crate) used: ReportInputTracker,
+    pub(crate) tracker: ReportInputTracker,
     /// Dropped entries too, which have no effect on the report.
     pub(crate) collected: Vec<CollectedEntry>,
     pub(crate) concerned: BTreeSet<ObjectUuid>,
@@ -63,15 +63,25 @@ pub(crate) struct EntryCollector<'a> {
 
 impl<'a> EntryCollector<'a> {
     pub(crate) fn new(opener: &'a ReportObjectReader<'a>) -> Self {
-        let used = ReportInputTracker::new(opener.now);
-        Self { opener, used, collected: Vec::new(), concerned: BTreeSet::new(), withheld_comments: 0 }
+        let tracker = ReportInputTracker::new(opener.now);
+        Self { opener, tracker, collected: Vec::new(), concerned: BTreeSet::new(), withheld_comments: 0 }
     }
 
     pub(crate) fn has(&self, id: &str) -> bool {
         self.collected.iter().any(|entry| entry.shown.id == id)
     }
 
-    /// Whether the report lists an entry, which rests on `objects`. The caller names them if it does.
+    /// Sorts the entries: first the pinned ones in the analyst's order, last the dropped ones.
+    pub(crate) fn sort_pinned_first(&mut self) {
+        let draft = self.opener.draft;
+        self.collected.sort_by_key(|entry| {
+            let pin_index = draft.pins().position(|id| id == entry.shown.id);
+            (entry.shown.state == EntryState::Dropped, pin_index.unwrap_or(usize::MAX))
+        });
+    }
+
+    /// Collects an entry that is based on `objects`, and returns whether the report lists it. If so, the caller
+    /// must record the objects as cited.
     pub(crate) fn admit(
         &mut self,
         entry: NewEntry,
@@ -83,17 +93,22 @@ impl<'a> EntryCollector<'a> {
         if self.has(&id) {
             return Ok(is_listed);
         }
+
+        // A dropped entry is collected too, so that the analyst can restore it.
         let comment = if is_listed { self.comment(&id)? } else { None };
-        let shown = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
+        let view = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
         let at = self.opener.now;
         let basis = EntryBasis {
-            objects: objects.iter().filter_map(|it| it.input).collect(),
+            objects: objects.iter().filter_map(|object| object.input).collect(),
             tlp: strictest(objects, at),
             at,
             inherited: BTreeMap::new(),
         };
-        self.collected.push(CollectedEntry { shown, kind, action, sectors, basis });
-        self.concerned.extend(concerned.into_iter().filter(|_| is_listed));
+        self.collected.push(CollectedEntry { shown: view, kind, action, sectors, basis });
+
+        if is_listed {
+            self.concerned.extend(concerned);
+        }
         Ok(is_listed)
     }
 
@@ -112,7 +127,7 @@ impl<'a> EntryCollector<'a> {
         let is_own = self.opener.reader.principal().client.kind.is_own();
         let is_admitted = label <= self.opener.audience.highest() && (is_own || label < Tlp::AmberStrict);
         if is_admitted {
-            self.used.count(ReportPart::Draft, label, Pap::Clear);
+            self.tracker.count(ReportPart::Draft, label, Pap::Clear);
         }
         is_admitted
     }
@@ -122,16 +137,21 @@ impl<'a> EntryCollector<'a> {
         Ok(open_basis(&self.opener.for_audience(ReportAudience::default()), basis)?.is_some())
     }
 
+    /// Returns the comment on an entry, if the audience may read it and see all that it is based on.
     fn comment(&mut self, id: &str) -> Result<Option<String>, ServiceError> {
         let draft = self.opener.draft;
         let Some(choice) = draft.choice(id).filter(|choice| !choice.comment.is_empty()) else { return Ok(None) };
         let label = choice.label.max(draft.texts.label);
-        let Some(objects) = open_basis(self.opener, &choice.basis)?.filter(|_| self.admit_text(label)) else {
-            self.withheld_comments += usize::from(self.reader_sees(&choice.basis)?);
-            return Ok(None);
+        let objects = match open_basis(self.opener, &choice.basis)? {
+            Some(objects) if self.admit_text(label) => objects,
+            _ => {
+                self.withheld_comments += usize::from(self.reader_sees(&choice.basis)?);
+                return Ok(None);
+            }
         };
+
         for object in &objects {
-            self.used.name(ReportPart::Commented, object);
+            self.tracker.name(ReportPart::Commented, object);
         }
         Ok(Some(cleaned_lines(&choice.comment).join("\n")))
     }

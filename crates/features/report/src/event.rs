@@ -7,126 +7,196 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::activity::extract::REPORT_TAG;
-use crate::model::{CitedObject, CountRow, Occurrences, Report, cve_of};
+use crate::bursts::Burst;
+use crate::model::{CitedObject, CountRow, Occurrences, Report, ReportedAlert, cve_of};
+use crate::overview::KeyPoint;
 
 impl Report {
     /// Returns the MISP event with version `now`, or `None` unless the report is for other hubs. Publish it as derived from
     /// [`Self::inputs`]. The UUID depends on the content, so sending a report twice creates one object.
     pub fn event(&self, now: u64) -> Option<Vec<u8>> {
-        let content = self.shared.then(|| self.markdown())?;
+        if !self.shared {
+            return None;
+        }
+
+        let content = self.markdown();
         let timestamp = now.to_string();
-        let hub = Uuid::new_v5(&Uuid::NAMESPACE_DNS, self.hub.as_bytes());
-        let event = Uuid::new_v5(&hub, format!("{} {content}", self.tlp).as_bytes());
-        let uuid = |name: &str| Uuid::new_v5(&event, name.as_bytes()).to_string();
-        let attribute = |type_name: &str, category: &str, value: &str| {
-            json!({
-                "uuid": uuid(value), "type": type_name, "category": category, "value": value, "to_ids": false,
-                "distribution": "5", "timestamp": timestamp,
-            })
-        };
-        let mut attributes = vec![attribute("text", "Other", &self.summary().join(" "))];
-        let exploited = self.vulnerabilities.iter().flat_map(|section| &section.entries);
-        attributes.extend(exploited.map(|entry| attribute("vulnerability", "External analysis", &entry.id)));
-        let conditions = self.conditions.iter().map(|(name, value)| format!("cresset:{name}=\"{value}\""));
-        let tags = [self.tlp.label().to_lowercase(), self.pap.clone(), REPORT_TAG.to_owned()];
-        let tags: Vec<Value> = tags.into_iter().chain(conditions).map(|name| json!({ "name": name })).collect();
+        let hub_uuid = Uuid::new_v5(&Uuid::NAMESPACE_DNS, self.hub.as_bytes());
+        let event_uuid = Uuid::new_v5(&hub_uuid, format!("{} {content}", self.tlp).as_bytes());
+
         let document = json!({ "Event": {
-            "uuid": event.to_string(), "info": format!("{} ({})", self.title(), text::country(&self.country)),
-            "date": self.last_day, "timestamp": timestamp, "published": true, "distribution": "3",
-            "analysis": "2", "threat_level_id": "4",
-            "Orgc": { "name": self.author(), "uuid": hub.to_string() },
-            "Tag": tags, "Attribute": attributes,
+            "uuid": event_uuid.to_string(),
+            "info": format!("{} ({})", self.title(), text::country(&self.country)),
+            "date": self.last_day,
+            "timestamp": timestamp,
+            "published": true,
+            "distribution": "3", // All communities.
+            "analysis": "2", // Complete.
+            "threat_level_id": "4", // Undefined.
+            "Orgc": { "name": self.author(), "uuid": hub_uuid.to_string() },
+            "Tag": self.build_tags(),
+            "Attribute": self.build_attributes(&event_uuid, &timestamp),
             "EventReport": [{
-                "uuid": uuid("report"), "name": self.title(), "content": content, "distribution": "5",
+                "uuid": Uuid::new_v5(&event_uuid, b"report").to_string(),
+                "name": self.title(),
+                "content": content,
+                "distribution": "5", // As the event.
                 "timestamp": timestamp,
             }],
         }});
         Some(document.to_string().into_bytes())
     }
 
+    fn build_tags(&self) -> Vec<Value> {
+        let labels = [self.tlp.label().to_lowercase(), self.pap.clone(), REPORT_TAG.to_owned()];
+        let conditions = self.conditions.iter().map(|(name, value)| format!("cresset:{name}=\"{value}\""));
+        labels.into_iter().chain(conditions).map(|name| json!({ "name": name })).collect()
+    }
+
+    /// Builds one attribute for the summary, and one for each exploited vulnerability.
+    fn build_attributes(&self, event_uuid: &Uuid, timestamp: &str) -> Vec<Value> {
+        let attribute = |type_name: &str, category: &str, value: &str| {
+            let uuid = Uuid::new_v5(event_uuid, value.as_bytes()).to_string();
+            json!({
+                "uuid": uuid, "type": type_name, "category": category, "value": value, "to_ids": false,
+                "distribution": "5", "timestamp": timestamp,
+            })
+        };
+
+        let mut attributes = vec![attribute("text", "Other", &self.summary().join(" "))];
+        let exploited = self.vulnerabilities.iter().flat_map(|section| &section.entries);
+        attributes.extend(exploited.map(|entry| attribute("vulnerability", "External analysis", &entry.id)));
+        attributes
+    }
+
     /// The text omits the TLP label, which the detectors would treat as a restriction. It also omits indicator values: recipients
     /// have them in the referenced objects, with their proper roles and markings.
     fn markdown(&self) -> String {
         let mut out = format!("# {}\n", self.title());
-        let mut section = |heading: &str, lines: Vec<String>, absence: &str| {
-            let body = if lines.is_empty() { absence.to_owned() } else { format!("- {}", lines.join("\n- ")) };
-            if !body.is_empty() {
-                let _ = write!(out, "\n## {heading}\n\n{body}\n");
-            }
-        };
-        let key_points = self.key_points.iter().map(|point| match &point.detail {
-            Some(detail) => {
-                format!("{} ({}){}", escaped(&point.text), escaped(detail), nested(point.comment.as_deref()))
-            }
-            None => escaped(&point.text),
-        });
-        let heading =
-            |name: &str, is_suggested: bool| format!("{name}{}", if is_suggested { " (automatic)" } else { "" });
-        // Recipients see the beginning first, so the analyst's words precede automatic key points.
-        let assessment = self.assessment.as_str();
-        let (leading, trailing) = if self.suggests_key_points { (assessment, "") } else { ("", assessment) };
-        section("Assessment", Vec::new(), leading);
-        section(&heading("Key points", self.suggests_key_points), key_points.collect(), "");
-        let sectors = self.affected.sectors.iter();
-        let sectors = sectors.map(|it| format!("{}: named in {}{}", it.name, it.evidence(), self.remark(&it.entry)));
-        section("Who is affected", sectors.collect(), "");
-        section(&heading("What to do", self.suggests_actions), self.actions.iter().map(|it| escaped(it)).collect(), "");
-        section("In brief", self.summary().iter().map(|sentence| escaped(sentence)).collect(), "");
-        section("Assessment", Vec::new(), trailing);
-        let warnings = self.warnings.entries.iter().map(|warning| {
-            let affects = Some(escaped(&warning.affects())).filter(|names| !names.is_empty());
-            let affects = affects.map(|names| format!("; concerns {names}")).unwrap_or_default();
-            format!(
-                "{}: {}{affects}{}",
-                text::label(warning.severity),
-                named(&warning.object),
-                self.remark(&warning.object.uuid)
-            )
-        });
-        section("Open warnings", with_rest(warnings, self.warnings.rest()), "None.");
-        section("Pinned objects", self.reports.entries.iter().map(|it| named(&it.object)).collect(), "");
-        let bursts = self.bursts.found.iter().map(|burst| {
-            let subject = burst.subject();
-            let count = text::number(burst.objects.count);
-            format!(
-                "{subject}: {count} in the week to {}, usually {}{}",
-                burst.week_ending,
-                burst.usual,
-                self.remark(&burst.entry())
-            )
-        });
-        section("Bursts", bursts.collect(), &self.bursts.absence());
-        let campaigns = self.campaigns.entries.iter();
-        let campaigns = campaigns
-            .map(|it| format!("{} ({}): {}{}", escaped(&it.name), it.kind, spread(&it.spread), self.remark(&it.entry)));
-        section("Campaigns that cross borders", with_rest(campaigns, self.campaigns.rest()), "None.");
-        let overlaps = self.overlaps.entries.iter();
-        let overlaps = overlaps.map(|it| {
-            format!("{}: {}{}", text::counted(it.values.total, "value"), spread(&it.spread), self.remark(&it.entry))
-        });
-        section("Values that several countries report", overlaps.collect(), "None.");
-        if let Some(exploited) = &self.vulnerabilities {
-            let lines = exploited.entries.iter();
-            let lines = lines.map(|it| {
-                format!("{} ({}): {}{}", it.id, escaped(&it.remark), spread(&it.spread), self.remark(&it.id))
-            });
-            section("Exploited vulnerabilities", with_rest(lines, exploited.rest()), "None.");
-        }
-        let added = self.newly_exploited.entries.iter().map(|line| escaped(line) + &self.remark(cve_of(line)));
-        section("New in the public catalogues", with_rest(added, self.newly_exploited.rest()), "");
-        section("Sectors", self.sectors.iter().map(row).collect(), "No object names a sector.");
-        section("Countries", self.sources.iter().map(row).collect(), "None.");
-        let withdrawals =
-            self.withdrawals.iter().map(|it| format!("{}, {}: {}", it.day, it.object.source(), it.object.uuid));
-        section("Withdrawals", with_rest(withdrawals, self.unlisted_withdrawals()), "None.");
-        let scope = "This report draws only on objects that every hub was given.".to_owned();
-        section("About this report", [scope].into_iter().chain(self.notes.iter().cloned()).collect(), "");
+        self.write_first_page(&mut out);
+        self.write_developments(&mut out);
+        self.write_correlations(&mut out);
+        self.write_figures(&mut out);
+
+        let mut notes = vec!["This report draws only on objects that every hub was given.".to_owned()];
+        notes.extend_from_slice(&self.notes);
+        write_list(&mut out, "About this report", notes, "");
         out
+    }
+
+    fn write_first_page(&self, out: &mut String) {
+        // Recipients see the beginning first, so the analyst's words precede automatic key points.
+        if self.suggests_key_points {
+            write_section(out, "Assessment", &self.assessment);
+        }
+        write_list(out, &self.key_points_heading(), self.key_points.iter().map(format_key_point).collect(), "");
+
+        let mut sectors = Vec::new();
+        for sector in &self.affected.sectors {
+            sectors.push(format!(
+                "{}: named in {}{}",
+                sector.name,
+                sector.format_mentions(),
+                self.remark(&sector.entry)
+            ));
+        }
+        write_list(out, "Who is affected", sectors, "");
+        write_list(out, &self.actions_heading(), self.actions.iter().map(|action| escaped(action)).collect(), "");
+        write_list(out, "In brief", self.summary().iter().map(|sentence| escaped(sentence)).collect(), "");
+
+        if !self.suggests_key_points {
+            write_section(out, "Assessment", &self.assessment);
+        }
+    }
+
+    /// Writes the open warnings, pinned objects and bursts.
+    fn write_developments(&self, out: &mut String) {
+        let warnings = self.warnings.entries.iter().map(|warning| self.format_warning(warning));
+        write_list(out, "Open warnings", with_rest(warnings, self.warnings.omitted_count()), "None.");
+
+        let pinned = self.reports.entries.iter().map(|development| named(&development.object));
+        write_list(out, "Pinned objects", pinned.collect(), "");
+
+        let bursts = self.bursts.found.iter().map(|burst| self.format_burst(burst));
+        write_list(out, "Bursts", bursts.collect(), &self.bursts.absence());
+    }
+
+    /// Writes the campaigns, common values and exploited vulnerabilities.
+    fn write_correlations(&self, out: &mut String) {
+        let campaigns = self.campaigns.entries.iter().map(|campaign| {
+            let comment = self.remark(&campaign.entry);
+            format!("{} ({}): {}{comment}", escaped(&campaign.name), campaign.kind, spread(&campaign.spread))
+        });
+        write_list(out, "Campaigns that cross borders", with_rest(campaigns, self.campaigns.omitted_count()), "None.");
+
+        let overlaps = self.overlaps.entries.iter().map(|overlap| {
+            let comment = self.remark(&overlap.entry);
+            format!("{}: {}{comment}", text::counted(overlap.values.total, "value"), spread(&overlap.spread))
+        });
+        write_list(out, "Values that several countries report", overlaps.collect(), "None.");
+
+        if let Some(exploited) = &self.vulnerabilities {
+            let lines = exploited.entries.iter().map(|entry| {
+                let comment = self.remark(&entry.id);
+                format!("{} ({}): {}{comment}", entry.id, escaped(&entry.remark), spread(&entry.spread))
+            });
+            write_list(out, "Exploited vulnerabilities", with_rest(lines, exploited.omitted_count()), "None.");
+        }
+
+        let added = self.newly_exploited.entries.iter().map(|line| escaped(line) + &self.remark(cve_of(line)));
+        write_list(out, "New in the public catalogues", with_rest(added, self.newly_exploited.omitted_count()), "");
+    }
+
+    /// Writes the counts by sector and country, and the withdrawals.
+    fn write_figures(&self, out: &mut String) {
+        write_list(out, "Sectors", self.sectors.iter().map(row).collect(), "No object names a sector.");
+        write_list(out, "Countries", self.sources.iter().map(row).collect(), "None.");
+
+        let withdrawals = self.withdrawals.iter().map(|withdrawal| {
+            format!("{}, {}: {}", withdrawal.day, withdrawal.object.source(), withdrawal.object.uuid)
+        });
+        write_list(out, "Withdrawals", with_rest(withdrawals, self.unlisted_withdrawals()), "None.");
+    }
+
+    fn format_warning(&self, warning: &ReportedAlert) -> String {
+        let names = escaped(&warning.format_affected());
+        let affected = if names.is_empty() { String::new() } else { format!("; concerns {names}") };
+        let comment = self.remark(&warning.object.uuid);
+        format!("{}: {}{affected}{comment}", text::label(warning.severity), named(&warning.object))
+    }
+
+    fn format_burst(&self, burst: &Burst) -> String {
+        let count = text::number(burst.objects.count);
+        let comment = self.remark(&burst.entry_id());
+        format!("{}: {count} in the week to {}, usually {}{comment}", burst.subject(), burst.week_ending, burst.usual)
     }
 
     /// The comment on an entry as a nested item, unless the key points have it.
     fn remark(&self, id: &str) -> String {
         nested(self.comment_in_section(id))
+    }
+}
+
+/// Writes a heading and its text, unless the text is empty.
+fn write_section(out: &mut String, heading: &str, body: &str) {
+    if !body.is_empty() {
+        let _ = write!(out, "\n## {heading}\n\n{body}\n");
+    }
+}
+
+/// Writes a section with a bulleted list, or with `placeholder` if there are no items.
+fn write_list(out: &mut String, heading: &str, items: Vec<String>, placeholder: &str) {
+    if items.is_empty() {
+        write_section(out, heading, placeholder);
+    } else {
+        write_section(out, heading, &format!("- {}", items.join("\n- ")));
+    }
+}
+
+fn format_key_point(point: &KeyPoint) -> String {
+    match &point.detail {
+        Some(detail) => format!("{} ({}){}", escaped(&point.text), escaped(detail), nested(point.comment.as_deref())),
+        None => escaped(&point.text),
     }
 }
 
@@ -149,7 +219,7 @@ fn named(object: &CitedObject) -> String {
 
 fn spread(spread: &Occurrences) -> String {
     let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", named(object))).collect();
-    format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.reporters())
+    format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.format_reporters())
 }
 
 /// Escapes Markdown, so that untrusted text cannot create links, images or markup.

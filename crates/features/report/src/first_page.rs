@@ -2,9 +2,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
 use cresset_interop::sector::Sectors;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text;
 
 use crate::activity::DailyCount;
@@ -24,7 +27,10 @@ pub(crate) struct FirstPage {
     pub(crate) suggests_actions: bool,
 }
 
-/// `counts` are those of `period`. Call it after all other sections. `is_partial` says that not all objects were compared.
+/// Lists the sectors that the report names, and counts the constituents concerned. Call it after all other
+/// sections.
+///
+/// `counts` are those of `period`. `is_partial` says that not all objects were compared with constituents' assets.
 pub(crate) fn affected(
     entries: &mut EntryCollector<'_>,
     counts: &[DailyCount],
@@ -33,30 +39,14 @@ pub(crate) fn affected(
 ) -> Result<Affected, ServiceError> {
     let opener = entries.opener;
     let accounts = opener.context.accounts.snapshot();
-    let constituents = Vec::from_iter(accounts.all().filter(|it| it.is_constituent() && it.is_enabled()));
-    let in_sector = |name: &str| -> BTreeSet<_> {
-        let members =
-            constituents.iter().filter(|it| it.organisation.sector.is_some_and(|sector| sector.name() == name));
-        members.map(|account| account.organisation.uuid).collect()
-    };
-    let mut named = Vec::new();
-    for name in Sectors::named(|_| true).iter() {
-        let names_it = |sectors: Sectors| sectors.iter().any(|sector| sector == name);
-        let listed =
-            || entries.collected.iter().filter(|it| it.shown.state != EntryState::Dropped && names_it(it.sectors));
-        let warnings = listed().filter(|entry| entry.kind <= EntryKind::Warning).count();
-        let is_pinned = listed().any(|entry| entry.shown.state == EntryState::Pinned);
-        let objects: u64 = counts.iter().filter(|count| names_it(count.sectors)).map(|count| count.objects).sum();
-        if warnings > 0 || is_pinned || objects > 0 {
-            named.push((Reverse((warnings, is_pinned, objects)), name));
-        }
-    }
-    named.sort_unstable();
+    let constituents =
+        Vec::from_iter(accounts.all().filter(|account| account.is_constituent() && account.is_enabled()));
+
     let mut sectors = Vec::new();
     let mut in_sectors = BTreeSet::new();
-    for (Reverse((warnings, _, objects)), name) in named {
+    for SectorMentions { name, warnings, objects, .. } in rank_named_sectors(&entries.collected, counts) {
         let selection = period.of_sectors([name]);
-        let members = in_sector(name);
+        let members = find_organisations_in_sector(&constituents, name);
         let sector = AffectedSector {
             entry: format!("sector:{name}"),
             name: text::sector_name(name),
@@ -64,16 +54,22 @@ pub(crate) fn affected(
             objects: selection.figure(objects),
             constituents: opener.counts_constituents.then_some(members.len()),
         };
-        let headline = format!("{} sector", sector.name);
-        let detail = format!("Named in {}", sector.evidence());
-        if entries
-            .admit_count(NewEntry { id: sector.entry.clone(), headline, detail, ..NewEntry::default() }, &selection)?
-        {
+
+        let entry = NewEntry {
+            id: sector.entry.clone(),
+            headline: format!("{} sector", sector.name),
+            detail: format!("Named in {}", sector.format_mentions()),
+            ..NewEntry::default()
+        };
+        if entries.admit_count(entry, &selection)? {
             in_sectors.extend(members);
             sectors.push(sector);
         }
     }
-    let with_assets = constituents.iter().filter(|it| it.assets.is_some()).map(|it| it.organisation.uuid);
+
+    // An organisation counts once, however many accounts it has.
+    let with_assets =
+        constituents.iter().filter(|account| account.assets.is_some()).map(|account| account.organisation.uuid);
     let count = ConstituentCount {
         concerned: entries.concerned.len(),
         with_assets: BTreeSet::from_iter(with_assets).len(),
@@ -83,32 +79,82 @@ pub(crate) fn affected(
     Ok(Affected { sectors, constituents: opener.counts_constituents.then_some(count) })
 }
 
+/// How often a sector is named.
+struct SectorMentions {
+    name: &'static str,
+    warnings: usize,
+    is_pinned: bool,
+    objects: u64,
+}
+
+/// Returns the sectors that warnings, pinned entries or the period's objects name, in this order of precedence.
+fn rank_named_sectors(entries: &[CollectedEntry], counts: &[DailyCount]) -> Vec<SectorMentions> {
+    let mut ranking = Vec::new();
+    for name in Sectors::named(|_| true).iter() {
+        let has_sector = |sectors: Sectors| sectors.iter().any(|sector| sector == name);
+        let mut listed =
+            entries.iter().filter(|entry| entry.shown.state != EntryState::Dropped && has_sector(entry.sectors));
+
+        let warnings = listed.clone().filter(|entry| entry.kind <= EntryKind::Warning).count();
+        let is_pinned = listed.any(|entry| entry.shown.state == EntryState::Pinned);
+        let objects = counts.iter().filter(|count| has_sector(count.sectors)).map(|count| count.objects).sum();
+        if warnings > 0 || is_pinned || objects > 0 {
+            ranking.push(SectorMentions { name, warnings, is_pinned, objects });
+        }
+    }
+
+    ranking.sort_unstable_by_key(|sector| (Reverse((sector.warnings, sector.is_pinned, sector.objects)), sector.name));
+    ranking
+}
+
+fn find_organisations_in_sector(accounts: &[&Arc<Account>], name: &str) -> BTreeSet<ObjectUuid> {
+    let members =
+        accounts.iter().filter(|account| account.organisation.sector.is_some_and(|sector| sector.name() == name));
+    members.map(|account| account.organisation.uuid).collect()
+}
+
 impl FirstPage {
-    /// `entries` begin with the pinned ones. The hub suggests key points and actions only if the analyst has none.
+    /// Builds the key points and actions. The hub suggests each only if the analyst has none. `entries` must begin
+    /// with the pinned ones.
     pub(crate) fn of(entries: &[CollectedEntry], texts: &DraftTexts) -> Self {
         let written = items(&texts.key_points);
         let pinned = Vec::from_iter(entries.iter().filter(|entry| entry.shown.state == EntryState::Pinned));
         let suggests_key_points = written.is_empty() && pinned.is_empty();
         let chosen = if suggests_key_points { suggested(entries) } else { pinned };
-        let written = written.into_iter().map(|text| KeyPoint { text, entry: None, detail: None, comment: None });
-        let from_entries = chosen.iter().map(|CollectedEntry { shown, .. }| KeyPoint {
-            text: shown.headline.clone(),
-            entry: Some(shown.id.clone()),
-            detail: Some(shown.described()),
-            comment: shown.comment.clone(),
-        });
+
+        let mut key_points = Vec::new();
+        for text in written {
+            key_points.push(KeyPoint { text, entry: None, detail: None, comment: None });
+        }
+        for entry in &chosen {
+            key_points.push(KeyPoint {
+                text: entry.shown.headline.clone(),
+                entry: Some(entry.shown.id.clone()),
+                detail: Some(entry.shown.described()),
+                comment: entry.shown.comment.clone(),
+            });
+        }
+
         let mut actions = items(&texts.actions);
         let suggests_actions = actions.is_empty();
         if suggests_actions {
-            let pressing = suggested(entries).into_iter().filter(|entry| is_pressing(entry));
-            for action in chosen.iter().copied().chain(pressing).filter_map(|entry| entry.action.as_ref()) {
-                if actions.len() < SUGGESTED_MAX && !actions.contains(action) {
-                    actions.push(action.clone());
-                }
-            }
+            actions = suggest_actions(&chosen, entries);
         }
-        Self { key_points: written.chain(from_entries).collect(), suggests_key_points, actions, suggests_actions }
+
+        Self { key_points, suggests_key_points, actions, suggests_actions }
     }
+}
+
+/// Returns the actions of the key points, then those of other pressing entries, without repeats.
+fn suggest_actions(key_points: &[&CollectedEntry], entries: &[CollectedEntry]) -> Vec<String> {
+    let mut actions = Vec::new();
+    let pressing = suggested(entries).into_iter().filter(|entry| is_pressing(entry));
+    for action in key_points.iter().copied().chain(pressing).filter_map(|entry| entry.action.as_ref()) {
+        if actions.len() < SUGGESTED_MAX && !actions.contains(action) {
+            actions.push(action.clone());
+        }
+    }
+    actions
 }
 
 fn suggested(entries: &[CollectedEntry]) -> Vec<&CollectedEntry> {
@@ -131,7 +177,8 @@ fn is_pressing(entry: &CollectedEntry) -> bool {
 
 /// The lines of a list, without the bullets that people type.
 fn items(text: &str) -> Vec<String> {
-    let bare =
-        |line: &String| ["- ", "* ", "• "].iter().find_map(|it| line.strip_prefix(it)).unwrap_or(line).to_owned();
-    cleaned_lines(text).iter().map(bare).collect()
+    let strip_bullet = |line: &String| {
+        ["- ", "* ", "• "].iter().find_map(|bullet| line.strip_prefix(bullet)).unwrap_or(line).to_owned()
+    };
+    cleaned_lines(text).iter().map(strip_bullet).collect()
 }

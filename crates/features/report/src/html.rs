@@ -58,7 +58,10 @@ impl HtmlSafe for ReportSections {}
 
 impl ReportSections {
     fn figure_url(&self, figure: &LinkedCount) -> Option<String> {
-        self.base.as_ref().filter(|_| figure.count > 0).map(|base| format!("{base}{OBJECTS_PATH}?{}", figure.query))
+        if figure.count == 0 {
+            return None;
+        }
+        self.base.as_ref().map(|base| format!("{base}{OBJECTS_PATH}?{}", figure.query))
     }
 
     fn object_url(&self, section: &str, object: &CitedObject) -> Option<String> {
@@ -66,41 +69,49 @@ impl ReportSections {
     }
 
     /// The actions for the first page, and the others.
-    fn actions(&self) -> (&[String], &[String]) {
+    fn split_actions(&self) -> (&[String], &[String]) {
         split(&self.report.actions, ACTION_LINES_MAX, |action| lines(action))
     }
 
     /// The key points that leave room on the first page for who is affected and what to do, and the others.
-    fn key_points(&self) -> (&[KeyPoint], &[KeyPoint]) {
+    fn split_key_points(&self) -> (&[KeyPoint], &[KeyPoint]) {
         let sectors = &self.report.affected.sectors;
         let comments = sectors.iter().filter_map(|sector| self.report.comment_in_section(&sector.entry));
-        let actions = self.actions().0.iter().map(String::as_str);
+        let actions = self.split_actions().0.iter().map(String::as_str);
         let taken = 3 + sectors.len().div_ceil(2) + comments.chain(actions).map(lines).sum::<usize>();
         split(&self.report.key_points, FIRST_PAGE_LINES.saturating_sub(taken), |point| {
             [Some(&point.text), point.detail.as_ref(), point.comment.as_ref()]
                 .into_iter()
                 .flatten()
-                .map(|it| lines(it))
+                .map(|text| lines(text))
                 .sum()
         })
     }
 
     /// The entry with an id, if it has buttons.
-    fn editable(&self, id: &str) -> Option<&ReportEntry> {
-        self.report.entry(id).filter(|_| self.is_editable)
+    fn find_editable_entry(&self, id: &str) -> Option<&ReportEntry> {
+        if self.is_editable { self.report.entry(id) } else { None }
     }
 
     /// The buttons of a key point, each with its label, name and value.
-    fn buttons(&self, point: &KeyPoint) -> Vec<(&'static str, &'static str, String)> {
-        let Some(id) = point.entry.as_ref().filter(|_| self.is_editable) else { return Vec::new() };
+    fn key_point_buttons(&self, point: &KeyPoint) -> Vec<(&'static str, &'static str, String)> {
+        if !self.is_editable {
+            return Vec::new();
+        }
+        let Some(id) = &point.entry else { return Vec::new() };
         let pins = Vec::from_iter(self.report.entries.iter().filter(|entry| Self::is_pinned(entry)));
         let Some(place) = pins.iter().position(|entry| entry.id == *id) else { return Vec::new() };
-        let buttons = [
-            (place > 0).then(|| ("Up", "move", format!("{place} {id}"))),
-            (place + 1 < pins.len()).then(|| ("Down", "move", format!("{} {id}", place + 2))),
-            Some(("Unpin", "reset", id.clone())),
-        ];
-        buttons.into_iter().flatten().collect()
+
+        // `place` starts at 0, but the positions in the buttons start at 1.
+        let mut buttons = Vec::new();
+        if place > 0 {
+            buttons.push(("Up", "move", format!("{place} {id}")));
+        }
+        if place + 1 < pins.len() {
+            buttons.push(("Down", "move", format!("{} {id}", place + 2)));
+        }
+        buttons.push(("Unpin", "reset", id.clone()));
+        buttons
     }
 
     fn is_pinned(entry: &ReportEntry) -> bool {
@@ -108,26 +119,27 @@ impl ReportSections {
     }
 
     /// The catalogues' new entries that no object names, each with its id.
-    fn newly_exploited(&self) -> Vec<(&str, &str)> {
-        let is_named = |id: &str| self.report.vulnerabilities.iter().flat_map(|it| &it.entries).any(|it| it.id == id);
+    fn list_unmentioned_exploited(&self) -> Vec<(&str, &str)> {
+        let is_named =
+            |id: &str| self.report.vulnerabilities.iter().flat_map(|list| &list.entries).any(|entry| entry.id == id);
         let lines = self.report.newly_exploited.entries.iter().map(|line| (cve_of(line), line.as_str()));
         lines.filter(|(id, _)| !is_named(id)).collect()
     }
 
     /// Whom an entry concerns.
-    fn concerned(&self, id: &str) -> Option<String> {
+    fn describe_concerned(&self, id: &str) -> Option<String> {
         let entry = self.report.entry(id).filter(|entry| entry.constituents > 0)?;
         Some(format!("Concerns {}", text::counted(entry.constituents, "constituent")))
     }
 
-    fn paragraphs(&self) -> Vec<String> {
+    fn assessment_paragraphs(&self) -> Vec<String> {
         let lines = |paragraph: &str| paragraph.lines().map(|line| clean(&line.replace('\t', " "))).collect::<Vec<_>>();
         let paragraphs = self.report.assessment.split("\n\n").map(str::trim).filter(|text| !text.is_empty());
         paragraphs.map(|paragraph| lines(paragraph).join("\n")).collect()
     }
 
     /// A row's share of the largest one, in percent.
-    fn share(rows: &[CountRow], row: &CountRow) -> String {
+    fn percent_of_largest(rows: &[CountRow], row: &CountRow) -> String {
         let highest = rows.iter().map(|row| row.figure.count).max().unwrap_or(0).max(1);
         format!("{:.1}%", row.figure.count as f64 * 100.0 / highest as f64)
     }
@@ -137,19 +149,20 @@ impl ReportSections {
     }
 
     /// The left edge, the width and the height of each day's column, in percent.
-    fn columns(&self) -> Vec<(&CountRow, String, String, String)> {
+    fn daily_chart_columns(&self) -> Vec<(&CountRow, String, String, String)> {
         let daily = &self.report.daily;
         let width = 100.0 / self.report.daily.len().max(1) as f64;
         let left = |number: usize| format!("{:.2}%", width * (number as f64 + 0.12));
-        let column = |(number, row)| (row, left(number), format!("{:.2}%", width * 0.76), Self::share(daily, row));
+        let column =
+            |(number, row)| (row, left(number), format!("{:.2}%", width * 0.76), Self::percent_of_largest(daily, row));
         daily.iter().enumerate().map(column).collect()
     }
 
-    fn busiest(&self) -> u64 {
+    fn highest_daily_count(&self) -> u64 {
         self.report.daily.iter().map(|row| row.figure.count).max().unwrap_or(0)
     }
 
-    fn tone(warning: &ReportedAlert) -> &'static str {
+    fn severity_css_class(warning: &ReportedAlert) -> &'static str {
         match warning.severity {
             Severity::Critical => "bad solid",
             Severity::High => "bad",
@@ -175,7 +188,7 @@ fn split<T>(items: &[T], room: usize, lines: impl Fn(&T) -> usize) -> (&[T], &[T
 
 impl StandaloneReport<'_> {
     /// What the label allows, for readers who do not know TLP.
-    fn handling(&self) -> &'static str {
+    fn handling_instruction(&self) -> &'static str {
         match self.report.tlp {
             Tlp::Clear => "May be passed on without limit.",
             Tlp::Green => "May be passed on within the community, but not published.",

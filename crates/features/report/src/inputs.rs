@@ -38,7 +38,7 @@ const SMALL_TERMS_MAX: usize = 1_000;
 pub(crate) struct ReportObjectReader<'a> {
     pub(crate) context: &'a GatewayContext,
     pub(crate) reader: Reader<'a>,
-    pub(crate) counted: &'a ActivitySnapshot,
+    pub(crate) snapshot: &'a ActivitySnapshot,
     pub(crate) countries: &'a HubCountries,
     pub(crate) aliases: &'a Aliases,
     pub(crate) draft: &'a Draft,
@@ -107,10 +107,10 @@ impl<'a> ReportObjectReader<'a> {
         limit: usize,
     ) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
         let newest = objects
-            .facts(self.counted, self.countries, self.now)
-            .filter(|(fact, _)| !self.is_dropped(&fact.uuid))
+            .facts(self.snapshot, self.countries, self.now)
+            .filter(|(stats, _)| !self.is_dropped(&stats.uuid))
             .take(limit);
-        newest.filter_map(|(fact, _)| self.open(&fact.uuid).transpose()).collect()
+        newest.filter_map(|(stats, _)| self.open(&stats.uuid).transpose()).collect()
     }
 
     /// Opens up to `limit` recent objects of a selection as examples. Small ones come first, because each is opened whole.
@@ -119,10 +119,10 @@ impl<'a> ReportObjectReader<'a> {
         objects: &ActivitySelection,
         limit: usize,
     ) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
-        let facts = objects.facts(self.counted, self.countries, self.now).map(|(fact, _)| fact);
-        let mut newest = Vec::from_iter(facts.filter(|fact| !self.is_dropped(&fact.uuid)).take(EXAMPLE_CANDIDATES));
-        newest.sort_by_cached_key(|fact| fact.keys(Some(self.audience), self.now).nth(SMALL_TERMS_MAX).is_some());
-        newest.iter().take(limit).filter_map(|fact| self.open(&fact.uuid).transpose()).collect()
+        let facts = objects.facts(self.snapshot, self.countries, self.now).map(|(stats, _)| stats);
+        let mut newest = Vec::from_iter(facts.filter(|stats| !self.is_dropped(&stats.uuid)).take(EXAMPLE_CANDIDATES));
+        newest.sort_by_cached_key(|stats| stats.keys(Some(self.audience), self.now).nth(SMALL_TERMS_MAX).is_some());
+        newest.iter().take(limit).filter_map(|stats| self.open(&stats.uuid).transpose()).collect()
     }
 
     /// The catalogues' entry for the vulnerability with a key, if it is known to be exploited.
@@ -152,28 +152,38 @@ impl<'a> ReportObjectReader<'a> {
         self.reader.open_superseded_heading(&handle)?.map_or(Ok(None), |authorised| self.admit(authorised))
     }
 
+    /// Narrows an object that the reader may see to the units that the audience may see. Returns `None` if the
+    /// report may not use the object at all.
     fn admit(&self, authorised: AuthorisedView) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
-        let admits = |marking: &Marking| self.audience.admits(&ReportMarking::of(marking), self.now);
+        let may_use = |marking: &Marking| self.audience.admits(&ReportMarking::of(marking), self.now);
         let handle = authorised.handle().clone();
         let grant = authorised.grant().clone();
         let view = authorised.into_view();
+
+        // The container's marking applies to the object as a whole.
         let container = view.units().of_kind(UnitKind::Container).next().map(|unit| unit.marking.clone());
-        let Some(container) = container.filter(admits) else { return Ok(None) };
-        let origin = (!grant.is_anonymous() && !container.strip_attribution).then_some(handle.origin);
-        if self.audience.is_shared && (origin.is_none() || self.reader.went_to_all(&handle, &grant)? != Some(true)) {
+        let Some(container) = container.filter(may_use) else { return Ok(None) };
+
+        // A report for other hubs uses only objects whose origin is known, and that every hub has received.
+        let is_anonymous = grant.is_anonymous() || container.strip_attribution;
+        let origin = if is_anonymous { None } else { Some(handle.origin) };
+        if self.audience.is_shared && (is_anonymous || self.reader.went_to_all(&handle, &grant)? != Some(true)) {
             return Ok(None);
         }
-        let is_whole = view.units().markings().all(admits);
-        let view = if is_whole { view } else { view.only(|_, unit, _| admits(&unit.marking)) };
+
+        let is_whole = view.units().markings().all(may_use);
+        let view = if is_whole { view } else { view.only(|_, unit, _| may_use(&unit.marking)) };
+
+        // Take the title from the narrowed view, so that it cannot come from a withheld unit.
         let schema = self.context.access.formats().schema(&view.share().media_type);
-        let title = Some(clean(&title(schema, view.units()))).filter(|title| !title.trim().is_empty());
-        let named = CitedObject {
+        let title = clean(&title(schema, view.units()));
+        let citation = CitedObject {
             uuid: handle.object.uuid.hyphenated(),
-            title: title.unwrap_or_else(|| UNTITLED.to_owned()),
+            title: if title.trim().is_empty() { UNTITLED.to_owned() } else { title },
             country: self.countries.get(origin).map(str::to_owned),
         };
-        let input = (!handle.is_withdrawn).then(|| handle.as_input());
-        Ok(Some(AudienceFilteredObject { view, schema, named, input, received: handle.stored.0 }))
+        let input = if handle.is_withdrawn { None } else { Some(handle.as_input()) };
+        Ok(Some(AudienceFilteredObject { view, schema, named: citation, input, received: handle.stored.0 }))
     }
 }
 
@@ -242,24 +252,36 @@ impl ReportInputTracker {
     /// Records that the report cites or quotes an object.
     pub(crate) fn name(&mut self, part: ReportPart, opened: &AudienceFilteredObject<'_>) -> CitedObject {
         self.count_all(part, opened);
+
         let labels = opened.view.units().markings().map(|marking| ReportMarking::of(marking).tlp_at(self.now));
         let strictest = labels.max().unwrap_or(Tlp::Clear);
         let examples = &mut self.count(part, strictest, Pap::Clear).examples;
         if examples.len() < LABEL_EXAMPLES_MAX && examples.iter().all(|known| known.uuid != opened.named.uuid) {
             examples.push(opened.named.clone());
         }
+
+        // The report inherits the earliest destroy-by time, and all conditions of use.
         for marking in opened.view.units().markings().collect::<BTreeSet<_>>() {
-            self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
-            // Skip the copyright notices that advisories have in place of a licence. They do not restrict citing.
-            let licences = marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
-            let purposes = marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
-            let terms = (purposes.map(|term| ("purpose", term)))
-                .chain(marking.lawful_bases.iter().map(|term| ("lawful-basis", term)))
-                .chain(licences.map(|term| ("licence", term)));
-            self.conditions.extend(terms.map(|(name, term)| (name.to_owned(), clean(term))));
+            self.inherit_conditions(marking);
         }
+
         self.inputs.0.extend(opened.input);
         opened.named.clone()
+    }
+
+    fn inherit_conditions(&mut self, marking: &Marking) {
+        self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
+
+        for purpose in marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE) {
+            self.conditions.insert(("purpose".to_owned(), clean(purpose)));
+        }
+        for basis in &marking.lawful_bases {
+            self.conditions.insert(("lawful-basis".to_owned(), clean(basis)));
+        }
+        // Skip the copyright notices that advisories have in place of a licence. They do not restrict citing.
+        for licence in marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace)) {
+            self.conditions.insert(("licence".to_owned(), clean(licence)));
+        }
     }
 
     /// Returns each condition as a tag predicate and value.

@@ -29,6 +29,7 @@ mod listing;
 mod model;
 mod overview;
 mod pages;
+mod period;
 mod request;
 mod routes;
 mod selection;

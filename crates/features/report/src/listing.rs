@@ -62,44 +62,49 @@ impl ReportObjectPage {
     pub fn of(
         context: &GatewayContext,
         reader: &Reader<'_>,
-        counted: &ActivitySnapshot,
+        snapshot: &ActivitySnapshot,
         selection: &ActivitySelection,
         page: usize,
     ) -> Result<Self, ServiceError> {
         let countries = HubCountries::of(&context.hub);
         let page = page.max(1);
         let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
-        for (fact, indicators) in selection.facts(counted, &countries, context.hub.now().0) {
+
+        for (stats, indicators) in selection.facts(snapshot, &countries, context.hub.now().0) {
             if listing.total / PAGE_SIZE + 1 == page {
-                let country = countries.get(fact.source.hub).map(str::to_owned);
-                let object = ListedObject::of(context, reader, fact)?;
+                let country = countries.get(stats.source.hub).map(str::to_owned);
+                let object = ListedObject::of(context, reader, stats)?;
                 listing.objects.extend(object.map(|object| ListedObject { country, indicators, ..object }));
             }
             listing.total += 1;
             listing.indicators += u64::from(indicators);
         }
+
         Ok(Self { pages: listing.total.div_ceil(PAGE_SIZE).max(1), ..listing })
     }
 }
 
 impl ListedObject {
     /// `None` if it was hidden, withdrawn or destroyed since it was counted.
-    fn of(context: &GatewayContext, reader: &Reader<'_>, fact: &ObjectStats) -> Result<Option<Self>, ServiceError> {
-        let newest = reader.versions(&fact.uuid)?.pop();
-        let Some(handle) = newest.filter(|it| it.is_withdrawn == fact.withdrawn.is_some()) else { return Ok(None) };
+    fn of(context: &GatewayContext, reader: &Reader<'_>, stats: &ObjectStats) -> Result<Option<Self>, ServiceError> {
+        let newest = reader.versions(&stats.uuid)?.pop();
+        let Some(handle) = newest.filter(|version| version.is_withdrawn == stats.withdrawn.is_some()) else {
+            return Ok(None);
+        };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
-        let class = if handle.is_withdrawn { context.withdrawals.class_of(&fact.uuid)? } else { None };
+
+        let class = if handle.is_withdrawn { context.withdrawals.class_of(&stats.uuid)? } else { None };
         let has_title = !handle.is_withdrawn || class == Some(Class::Error);
         let title = reader.describe(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
         Ok(Some(Self {
-            uuid: fact.uuid.hyphenated(),
+            uuid: stats.uuid.hyphenated(),
             title: title.map(str::to_owned),
             tlp: grant.strictest_tlp(),
             country: None,
-            imported_from: if fact.source.hub.is_some() { reader.imported_from(&handle, &grant)? } else { None },
-            format: fact.format.to_owned(),
-            time: fact.withdrawn.unwrap_or(fact.time).0,
-            reported: fact.reported.0,
+            imported_from: if stats.source.hub.is_some() { reader.imported_from(&handle, &grant)? } else { None },
+            format: stats.format.to_owned(),
+            time: stats.withdrawn.unwrap_or(stats.time).0,
+            reported: stats.reported.0,
             indicators: 0,
             withdrawal: class.map(|class| class_name(class).to_owned()),
         }))

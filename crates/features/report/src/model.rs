@@ -246,6 +246,14 @@ impl Report {
         format!("National cyber hub of {}", text::country(&self.country))
     }
 
+    pub(crate) fn key_points_heading(&self) -> String {
+        format!("Key points{}", if self.suggests_key_points { " (automatic)" } else { "" })
+    }
+
+    pub(crate) fn actions_heading(&self) -> String {
+        format!("What to do{}", if self.suggests_actions { " (automatic)" } else { "" })
+    }
+
     pub(crate) fn entry(&self, id: &str) -> Option<&ReportEntry> {
         self.entries.iter().find(|entry| entry.id == id)
     }
@@ -253,7 +261,10 @@ impl Report {
     /// The comment on an entry, unless the key points have it.
     pub(crate) fn comment_in_section(&self, id: &str) -> Option<&str> {
         let is_key_point = self.key_points.iter().any(|point| point.entry.as_deref() == Some(id));
-        self.entry(id).filter(|_| !is_key_point)?.comment.as_deref()
+        if is_key_point {
+            return None;
+        }
+        self.entry(id)?.comment.as_deref()
     }
 
     pub(crate) fn unlisted_withdrawals(&self) -> usize {
@@ -268,7 +279,7 @@ pub(crate) fn cve_of(line: &str) -> &str {
 
 impl<T> TruncatedList<T> {
     /// The number of omitted entries.
-    pub fn rest(&self) -> usize {
+    pub fn omitted_count(&self) -> usize {
         self.total.saturating_sub(self.entries.len())
     }
 }
@@ -282,7 +293,7 @@ impl CitedObject {
 
 impl ReportedAlert {
     /// The affected countries and sectors, by name.
-    pub fn affects(&self) -> String {
+    pub fn format_affected(&self) -> String {
         let names = self.countries.iter().map(text::country).chain(self.sectors.iter().map(text::sector_name));
         names.collect::<Vec<_>>().join(", ")
     }
@@ -300,7 +311,7 @@ impl Development {
 
 impl Occurrences {
     /// The countries, and how many sources their objects have.
-    pub fn reporters(&self) -> String {
+    pub fn format_reporters(&self) -> String {
         match self.independent_sources {
             0 => self.sources(),
             sources => format!("{}: {}", self.sources(), SourceGroups::describe(sources, self.hubs)),

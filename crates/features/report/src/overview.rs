@@ -57,16 +57,18 @@ pub struct ConstituentCount {
 
 impl AffectedSector {
     /// Why it is listed, such as `1 open warning, 3 objects`.
-    pub fn evidence(&self) -> String {
+    pub fn format_mentions(&self) -> String {
         let counts = [(self.warnings as u64, "open warning"), (self.objects.count, "object")];
-        let parts = Vec::from_iter(counts.iter().filter(|it| it.0 > 0).map(|(count, noun)| text::counted(count, noun)));
+        let parts = Vec::from_iter(
+            counts.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| text::counted(count, noun)),
+        );
         if parts.is_empty() { "a key point".to_owned() } else { parts.join(", ") }
     }
 }
 
 impl ConstituentCount {
     /// The numbers in one or two sentences.
-    pub fn sentences(&self) -> String {
+    pub fn to_sentences(&self) -> String {
         let bound = if self.is_partial { "at least " } else { "" };
         let concerned = match self.with_assets {
             0 => "The number of constituents concerned is not known: none has registered products or networks."

@@ -60,31 +60,48 @@ impl Default for ReportRequest {
 }
 
 impl ReportRequest {
+    /// Checks the period and the assessment, and resolves the defaults. Fails if the assessment's label is stricter
+    /// than the report may be.
     pub(crate) fn check(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
         let today = now / DAY_S;
         if !(1..=DAYS_MAX).contains(&self.days) {
             return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
         }
-        let last_day = self.until.as_deref().map_or(Ok(today), day)?;
+        let last_day = match &self.until {
+            Some(date) => day(date)?,
+            None => today,
+        };
         let first_day = (last_day + 1).saturating_sub(self.days);
         if last_day > today || first_day + HISTORY_DAYS < today {
             return Err(ServiceError::usage(format!("the period must be within the last {HISTORY_DAYS} days")));
         }
+
         if self.assessment.len() > ASSESSMENT_BYTES_MAX {
             return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
                 .hint("shorten it, and share the rest as a file of its own"));
         }
         let assessment = plain_text(&self.assessment);
-        let ceiling = self.max_tlp.as_deref().map_or(Ok(Tlp::AmberStrict), report_tlp)?;
-        let unstated = if assessment.is_empty() { Tlp::Clear } else { Tlp::Green.min(ceiling) };
-        let label = self.label.as_deref().map_or(Ok(unstated), report_tlp)?;
+
+        let ceiling = match &self.max_tlp {
+            Some(name) => report_tlp(name)?,
+            None => Tlp::AmberStrict,
+        };
+        let mut label = match &self.label {
+            Some(name) => report_tlp(name)?,
+            None if assessment.is_empty() => Tlp::Clear,
+            None => Tlp::Green.min(ceiling),
+        };
+
         // Readers rely on the report's label, so raise it to any TLP label stated in the assessment.
-        let label = cresset_interop::signs::in_text(&assessment).tlp.map_or(label, |stated| label.max(stated));
+        if let Some(stated) = cresset_interop::signs::in_text(&assessment).tlp {
+            label = label.max(stated);
+        }
         if label > ceiling {
             let problem = format!("the assessment is {label}, but the report may be {ceiling} at most");
             let hint = "raise the report's maximum TLP label, or write an assessment for this audience";
             return Err(ServiceError::usage(problem).hint(hint));
         }
+
         let audience = ReportAudience { ceiling, is_shared: self.shared };
         Ok(ValidatedReportRequest { first_day, last_day, audience, assessment, label })
     }

@@ -166,8 +166,10 @@ async fn change_draft(State(reports): Service, caller: Caller, body: Body) -> Re
 }
 
 fn require_staff(caller: &Caller) -> Result<(), HttpError> {
-    let refusal = || HttpError::forbidden("The draft is only for the hub's own organisation.");
-    caller.kind.is_own().then_some(()).ok_or_else(refusal)
+    if !caller.kind.is_own() {
+        return Err(HttpError::forbidden("The draft is only for the hub's own organisation."));
+    }
+    Ok(())
 }
 
 fn invalid(error: serde_json::Error) -> HttpError {

@@ -75,36 +75,33 @@ impl ActivitySelection {
     pub fn parse(query: &str) -> Result<Self, ServiceError> {
         let mut selection = Self::default();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-            let invalid = || {
+            selection.set_parameter(&name, &value).ok_or_else(|| {
                 ServiceError::usage(format!("the parameter `{name}` is invalid"))
                     .hint("copy the `query` from the report unchanged")
-            };
-            let names = || Some(owned(value.split(','))).filter(|names| names.len() <= NAMES_MAX).ok_or_else(invalid);
-            let flag = || value.parse::<bool>().map_err(|_| invalid());
-            let number = || value.parse::<u64>().map_err(|_| invalid());
-            match name.as_ref() {
-                "from" => selection.span.start = number()?,
-                "to" => selection.span.end = number()?,
-                "reported_from" => selection.reported.start = number()?,
-                "reported_to" => selection.reported.end = number()?,
-                "min_tlp" => selection.min_tlp = Some(parse_tlp(&value).ok_or_else(invalid)?),
-                "withdrawn" => selection.is_withdrawn = flag()?,
-                "indicators" => selection.has_indicators = flag()?,
-                "country" => selection.countries = names()?,
-                "sector" => selection.sectors = names()?,
-                "format" => selection.formats = names()?,
-                "term" => {
-                    let key = |key: &String| key.parse().map(ActivityTermKey).map_err(|_| invalid());
-                    selection.terms = names()?.iter().map(key).collect::<Result<_, _>>()?;
-                }
-                "shared" => selection.audience.get_or_insert_default().is_shared = flag()?,
-                "max_tlp" => {
-                    selection.audience.get_or_insert_default().ceiling = parse_tlp(&value).ok_or_else(invalid)?;
-                }
-                _ => {}
-            }
+            })?;
         }
         Ok(selection)
+    }
+
+    /// Applies one query parameter. Returns `None` if its value is invalid.
+    fn set_parameter(&mut self, name: &str, value: &str) -> Option<()> {
+        match name {
+            "from" => self.span.start = value.parse().ok()?,
+            "to" => self.span.end = value.parse().ok()?,
+            "reported_from" => self.reported.start = value.parse().ok()?,
+            "reported_to" => self.reported.end = value.parse().ok()?,
+            "min_tlp" => self.min_tlp = Some(parse_tlp(value)?),
+            "withdrawn" => self.is_withdrawn = value.parse().ok()?,
+            "indicators" => self.has_indicators = value.parse().ok()?,
+            "country" => self.countries = parse_names(value)?,
+            "sector" => self.sectors = parse_names(value)?,
+            "format" => self.formats = parse_names(value)?,
+            "term" => self.terms = parse_term_keys(value)?,
+            "shared" => self.audience.get_or_insert_default().is_shared = value.parse().ok()?,
+            "max_tlp" => self.audience.get_or_insert_default().ceiling = parse_tlp(value)?,
+            _ => {}
+        }
+        Some(())
     }
 
     /// Encodes the selection as a URL query string.
@@ -233,63 +230,71 @@ impl ActivitySelection {
     /// The objects, newest first, each with the number of its indicators.
     pub(crate) fn facts<'c>(
         &'c self,
-        counted: &'c ActivitySnapshot,
+        snapshot: &'c ActivitySnapshot,
         countries: &'c HubCountries,
         now: u64,
     ) -> impl Iterator<Item = (&'c Arc<ObjectStats>, u32)> {
         let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
         let sectors = Sectors::named(|name| has(&self.sectors, name));
+
+        // All objects of a class pass or fail these filters together, so each class is checked only once.
         let indicators_of = |class: &Arc<ObjectStats>| {
             let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
-            let seen = class.seen(self.audience, now)?;
+            let totals = class.seen(self.audience, now)?;
             let fits = (self.formats.is_empty() || has(&self.formats, class.format))
                 && (self.countries.is_empty() || has(&self.countries, country))
-                && (self.sectors.is_empty() || seen.sectors.intersects(sectors))
-                && self.min_tlp.is_none_or(|tlp| seen.tlp >= tlp)
-                && (seen.indicators > 0 || !self.has_indicators);
-            fits.then_some(seen.indicators)
+                && (self.sectors.is_empty() || totals.sectors.intersects(sectors))
+                && self.min_tlp.is_none_or(|tlp| totals.tlp >= tlp)
+                && (totals.indicators > 0 || !self.has_indicators);
+            fits.then_some(totals.indicators)
         };
-        let by_class = Vec::from_iter(counted.classes.iter().map(indicators_of));
-        let entries = self.entries(counted, now).filter(move |entry| self.is_in_period(counted, entry, now));
-        entries.filter_map(move |entry| Some((&entry.fact, (*by_class.get(entry.class)?)?)))
+        let by_class = Vec::from_iter(snapshot.classes.iter().map(indicators_of));
+
+        let entries = self.entries(snapshot, now).filter(move |entry| self.is_in_period(snapshot, entry, now));
+        entries.filter_map(move |entry| Some((&entry.stats, (*by_class.get(entry.class)?)?)))
     }
 
     /// The sorted indices of the live objects of the period that have the term of `postings`.
     pub(crate) fn holders(
         &self,
-        counted: &ActivitySnapshot,
+        snapshot: &ActivitySnapshot,
         postings: &[Posting],
         places: &Range<usize>,
         now: u64,
     ) -> Vec<u32> {
-        let mut objects = counted.holders(postings, places, self.audience, now);
-        objects.retain(|it| counted.live.get(*it as usize).is_some_and(|entry| self.is_in_period(counted, entry, now)));
+        let mut objects = snapshot.holders(postings, places, self.audience, now);
+        objects.retain(|index| {
+            snapshot.live.get(*index as usize).is_some_and(|entry| self.is_in_period(snapshot, entry, now))
+        });
         objects
     }
 
-    fn is_in_period(&self, counted: &ActivitySnapshot, entry: &CountedObject, now: u64) -> bool {
-        let shows_date = counted.classes.get(entry.class).is_some_and(|class| class.shows_date(self.audience, now));
-        self.reported.contains(if shows_date { &entry.reported.0 } else { &entry.fact.time.0 })
+    fn is_in_period(&self, snapshot: &ActivitySnapshot, entry: &CountedObject, now: u64) -> bool {
+        let shows_date = snapshot.classes.get(entry.class).is_some_and(|class| class.shows_date(self.audience, now));
+        self.reported.contains(if shows_date { &entry.reported.0 } else { &entry.stats.time.0 })
     }
 
     /// The objects that match the range of arrivals and a term, newest first.
     fn entries<'c>(
         &'c self,
-        counted: &'c ActivitySnapshot,
+        snapshot: &'c ActivitySnapshot,
         now: u64,
     ) -> Box<dyn Iterator<Item = &'c CountedObject> + 'c> {
         let (entries, places) = match self.is_withdrawn {
-            true => (&counted.withdrawn, counted.withdrawn_in(&self.span)),
-            false => (&counted.live, counted.arrived(&self.span)),
+            true => (&snapshot.withdrawn, snapshot.withdrawn_in(&self.span)),
+            false => (&snapshot.live, snapshot.arrived(&self.span)),
         };
-        let indexed: Option<Vec<_>> = self.terms.iter().map(|key| counted.postings.of_key(*key)).collect();
+
+        let indexed: Option<Vec<_>> = self.terms.iter().map(|key| snapshot.postings.of_key(*key)).collect();
         if let Some(indexed) = indexed.filter(|indexed| !self.is_withdrawn && !indexed.is_empty()) {
-            let holders = indexed.into_iter().flat_map(|it| counted.holders(it, &places, self.audience, now));
+            let holders =
+                indexed.into_iter().flat_map(|postings| snapshot.holders(postings, &places, self.audience, now));
             let holders = BTreeSet::from_iter(holders);
             return Box::new(holders.into_iter().rev().filter_map(|object| entries.get(object as usize)));
         }
+
         let has_term = move |entry: &&CountedObject| {
-            self.terms.is_empty() || entry.fact.keys(self.audience, now).any(|key| self.terms.contains(&key))
+            self.terms.is_empty() || entry.stats.keys(self.audience, now).any(|key| self.terms.contains(&key))
         };
         Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
     }
@@ -303,6 +308,16 @@ pub(crate) fn parse_tlp(text: &str) -> Option<Tlp> {
 
 pub(crate) fn tlp_name(tlp: Tlp) -> String {
     tlp.label().trim_start_matches("TLP:").to_lowercase()
+}
+
+/// Splits a comma-separated list. Returns `None` if it is too long.
+fn parse_names(list: &str) -> Option<Vec<String>> {
+    let names = owned(list.split(','));
+    (names.len() <= NAMES_MAX).then_some(names)
+}
+
+fn parse_term_keys(list: &str) -> Option<Vec<ActivityTermKey>> {
+    parse_names(list)?.iter().map(|key| key.parse().ok().map(ActivityTermKey)).collect()
 }
 
 fn owned<'n>(names: impl IntoIterator<Item = &'n str>) -> Vec<String> {

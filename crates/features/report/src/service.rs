@@ -96,27 +96,26 @@ impl ReportService {
         if uses_draft && author != Author::Staff {
             return Err(ServiceError::usage("only the hub's own staff may use the draft"));
         }
-        let counted = self.counted(&principal, wait).await?;
+
+        let snapshot = self.counted(&principal, wait).await?;
         let permit = self.making.clone().acquire_owned().await.map_err(ServiceError::internal)?;
         self.read(principal, permit, move |reports, reader| {
             let context = &reports.context;
             let mut draft = if uses_draft { reports.draft.load()? } else { Draft::default() };
-            if let Some(mut change) = pending {
-                // An object that is in the report only by its pin would vanish before it can be dropped.
-                if change.state == Some(EntryState::Dropped) && draft.state(&change.id) == EntryState::Pinned {
-                    change.state = None;
-                }
-                change.apply(&mut draft, None, &[])?;
+            if let Some(change) = pending {
+                preview_change(&mut draft, change)?;
             }
-            // The numbers would tell one constituent, or another state, what the others have.
+
+            // Only staff see numbers of constituents: they would tell one constituent, or another state, about the others.
             let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
             let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
+
             let exploited = reports.exploited.catalogue()?;
             let aliases = reports.aliases.current(context)?;
             let opener = ReportObjectReader {
                 context,
                 reader,
-                counted: &counted,
+                snapshot: &snapshot,
                 countries: &HubCountries::of(&context.hub),
                 aliases: &aliases,
                 draft: &draft,
@@ -126,6 +125,7 @@ impl ReportService {
                 audience: scope.audience,
                 now,
             };
+
             let mut composed = compose(&opener, &reports.alerts, scope)?;
             composed.report.console = reports.console.get().cloned();
             Ok(composed)
@@ -133,7 +133,7 @@ impl ReportService {
         .await
     }
 
-    /// Makes a change of the draft whole or not at all. Only for staff; an entry must be in the report that `principal` gets.
+    /// Applies a change to the stored draft, completely or not at all. Only for staff.
     pub(crate) async fn change_draft(
         self: &Arc<Self>,
         principal: Principal,
@@ -142,21 +142,32 @@ impl ReportService {
         let request = ReportRequest { draft: true, ..change.report.clone() };
         let now = self.context.hub.now().0;
         request.check(now)?;
-        let entry = change.entry.as_ref().map(EntryChange::checked).transpose()?;
+        let entry = match &change.entry {
+            Some(entry) => Some(entry.checked()?),
+            None => None,
+        };
+
+        // A decision must be about an entry that `principal` gets in the report. Taking one back needs no such check.
         let mut basis = None;
         let mut pins = Vec::new();
-        if let Some(entry) = entry.as_ref().filter(|entry| !entry.only_removes()) {
-            let mut composed =
+        if let Some(entry) = &entry
+            && !entry.only_removes()
+        {
+            let mut preview =
                 self.composed(Author::Staff, principal, &request, Some(entry.clone()), COUNT_WAIT).await?;
-            basis = Some(composed.bases.remove(&entry.id).ok_or_else(|| {
-                ServiceError::usage("the report for this period and audience has no such entry")
-                    .hint("`cresset report draft` lists the entries; pin an object to add it")
-            })?);
-            pins.extend(composed.draft.entries.into_iter().filter(|it| it.state == EntryState::Pinned).map(|it| it.id));
+            basis = preview.bases.remove(&entry.id);
+            if basis.is_none() {
+                return Err(ServiceError::usage("the report for this period and audience has no such entry")
+                    .hint("`cresset report draft` lists the entries; pin an object to add it"));
+            }
+            let pinned = preview.draft.entries.into_iter().filter(|entry| entry.state == EntryState::Pinned);
+            pins.extend(pinned.map(|entry| entry.id));
         }
+
         if !change.clear && change.texts.is_none() && entry.is_none() {
             return Ok(());
         }
+
         let reports = self.clone();
         let DraftChange { clear, texts, .. } = change.clone();
         let apply = move |draft: &mut Draft| {
@@ -164,8 +175,12 @@ impl ReportService {
             if clear {
                 *draft = Draft { revision: draft.revision + 1, ..Draft::default() };
             }
-            texts.map_or(Ok(()), |texts| texts.apply(draft))?;
-            entry.map_or(Ok(()), |entry| entry.apply(draft, basis.as_ref(), &pins))?;
+            if let Some(texts) = texts {
+                texts.apply(draft)?;
+            }
+            if let Some(entry) = entry {
+                entry.apply(draft, basis.as_ref(), &pins)?;
+            }
             if *draft != before {
                 draft.changed = Some(now);
             }
@@ -205,10 +220,10 @@ impl ReportService {
         page: usize,
         wait: Duration,
     ) -> Result<ReportObjectPage, ServiceError> {
-        let counted = self.counted(&principal, wait).await?;
+        let snapshot = self.counted(&principal, wait).await?;
         let permit = self.context.access.permit_in(ReadLane::Bulk).await.map_err(ServiceError::internal)?;
         self.read(principal, permit, move |reports, reader| {
-            ReportObjectPage::of(&reports.context, &reader, &counted, &selection, page)
+            ReportObjectPage::of(&reports.context, &reader, &snapshot, &selection, page)
         })
         .await
     }
@@ -234,4 +249,13 @@ impl ReportService {
         };
         cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }
+}
+
+/// Applies a change to a copy of the draft that will not be stored.
+fn preview_change(draft: &mut Draft, mut change: EntryChange) -> Result<(), ServiceError> {
+    // An object that is in the report only by its pin would vanish before it can be dropped.
+    if change.state == Some(EntryState::Dropped) && draft.state(&change.id) == EntryState::Pinned {
+        change.state = None;
+    }
+    change.apply(draft, None, &[])
 }

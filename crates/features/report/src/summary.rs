@@ -8,43 +8,56 @@ use crate::model::{CountRow, LabelOrigin, Report};
 const COMPARED_MIN: u64 = 5;
 
 impl Report {
-    /// Summarises the figures.
+    /// Summarises the report in a few sentences: its objects and warnings, and any sector, burst or campaign that
+    /// stands out.
     pub fn summary(&self) -> Vec<String> {
-        let objects = self.objects.figure.count;
-        let change = self
-            .objects
-            .trend()
-            .map(|change| format!(" ({change} compared with the previous {})", text::counted(self.days, "day")));
-        let mut sentences = vec![match objects {
-            0 => "No object that this report may draw on was reported in the period.".to_owned(),
-            _ => format!("Reported in the period: {}{}.", text::counted(objects, "object"), change.unwrap_or_default()),
-        }];
+        let mut sentences = vec![self.summarise_objects()];
         if self.older.count > 0 {
             sentences.push(format!("Added, but not counted: {}.", text::counted(self.older.count, "older report")));
         }
-        sentences.push(match self.warnings.entries.iter().map(|warning| warning.severity).max() {
-            None => "No warning that this report may draw on is open.".to_owned(),
-            Some(worst) => {
-                let verb = if self.warnings.total == 1 { "is" } else { "are" };
-                let open = text::counted(self.warnings.total, "warning");
-                format!("{open} {verb} open; the highest severity is {worst}.")
-            }
-        });
+        sentences.push(self.summarise_warnings());
+
         if let Some(sector) = self.leading_sector() {
             let objects = text::counted(sector.figure.count, "object");
             sentences.push(format!("The sector named most often is {}, in {objects}.", sector.name));
         }
+
         if let Some(burst) = self.bursts.found.first() {
             let subject = burst.subject();
             let count = text::number(burst.objects.count);
             sentences.push(format!("A burst stands out. {subject}: {count} in a week, usually {}.", burst.usual));
         }
+
         if let Some(campaign) = self.campaigns.entries.first() {
             let countries = campaign.spread.countries.len();
             let sources = campaign.spread.independent_sources;
             sentences.push(format!("{sources} independent sources in {countries} countries report {}.", campaign.name));
         }
+
         sentences
+    }
+
+    fn summarise_objects(&self) -> String {
+        let objects = self.objects.figure.count;
+        if objects == 0 {
+            return "No object that this report may draw on was reported in the period.".to_owned();
+        }
+
+        let comparison = match self.objects.trend() {
+            Some(change) => format!(" ({change} compared with the previous {})", text::counted(self.days, "day")),
+            None => String::new(),
+        };
+        format!("Reported in the period: {}{comparison}.", text::counted(objects, "object"))
+    }
+
+    fn summarise_warnings(&self) -> String {
+        let Some(worst) = self.warnings.entries.iter().map(|warning| warning.severity).max() else {
+            return "No warning that this report may draw on is open.".to_owned();
+        };
+
+        let verb = if self.warnings.total == 1 { "is" } else { "are" };
+        let open = text::counted(self.warnings.total, "warning");
+        format!("{open} {verb} open; the highest severity is {worst}.")
     }
 
     fn leading_sector(&self) -> Option<&CountRow> {
@@ -62,14 +75,14 @@ impl CountRow {
     }
 
     /// [`Self::trend`], or a dash.
-    pub fn change(&self) -> String {
+    pub fn format_trend(&self) -> String {
         self.trend().unwrap_or_else(|| "–".to_owned())
     }
 }
 
 impl LabelOrigin {
     /// Names the parts, as in `open warnings; objects of the period (2)`.
-    pub fn described(&self) -> String {
+    pub fn describe_parts(&self) -> String {
         let parts = self.parts.iter().map(|part| match &part.objects {
             Some(objects) => format!("{} ({})", part.name, text::number(objects.count)),
             None => part.name.clone(),

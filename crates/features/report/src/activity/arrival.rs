@@ -44,7 +44,8 @@ impl<'a> Arrival<'a> {
     /// The label of the object as a whole, and its hub unless that is withheld. `None` if the object is not counted.
     pub(super) fn label_and_hub(&self, rows: &[ActivityRow]) -> Option<(ReportMarking, Option<HubId>)> {
         let ActivityRow::Part(label, _) = rows.first()? else { return None };
-        Some((*label, self.hub.filter(|_| !label.is_anonymous)))
+        let hub = if label.is_anonymous { None } else { self.hub };
+        Some((*label, hub))
     }
 }
 

@@ -38,7 +38,7 @@ pub struct ActivitySnapshot {
 }
 
 pub(crate) struct CountedObject {
-    pub(crate) fact: Arc<ObjectStats>,
+    pub(crate) stats: Arc<ObjectStats>,
     pub(crate) class: usize,
     pub(crate) id: u64,
     pub(crate) reported: UnixSeconds,
@@ -71,38 +71,45 @@ pub struct DailyCount {
 pub struct HubCountries(BTreeMap<HubId, String>);
 
 impl ActivitySnapshot {
+    /// Builds a snapshot from the statistics of all counted objects: sorts them by arrival, groups them into
+    /// classes and indexes their terms.
     pub(super) fn of<'f>(
-        facts: impl Iterator<Item = &'f Arc<ObjectStats>>,
+        objects: impl Iterator<Item = &'f Arc<ObjectStats>>,
         sampling: u32,
         at: UnixSeconds,
         checkpoint: ReadCheckpoint,
     ) -> Self {
-        let mut facts: Vec<Arc<ObjectStats>> = facts.cloned().collect();
-        facts.sort_by_cached_key(|fact| fact.time);
-        let participation = Participation::of(&facts, sampling, at.0 / DAY_S);
-        let mut numbers = BTreeMap::new();
+        let mut objects: Vec<Arc<ObjectStats>> = objects.cloned().collect();
+        objects.sort_by_cached_key(|stats| stats.time);
+        let participation = Participation::of(&objects, sampling, at.0 / DAY_S);
+
+        let mut class_numbers = BTreeMap::new();
         let mut classes = Vec::new();
         let mut sizes = BTreeMap::new();
-        let mut terms = 0;
-        let mut live = Vec::with_capacity(facts.len());
+        let mut term_count = 0;
+        let mut live = Vec::with_capacity(objects.len());
         let mut withdrawn = Vec::new();
-        for fact in &facts {
-            let class = *numbers.entry(fact.class()).or_insert_with(|| {
-                classes.push(fact.clone());
+        for stats in &objects {
+            // Objects of one class pass the same filters, so the first one stands for all of them.
+            let class = *class_numbers.entry(stats.class()).or_insert_with(|| {
+                classes.push(stats.clone());
                 classes.len() - 1
             });
-            let entry = CountedObject { fact: fact.clone(), class, id: hash(&fact.uuid), reported: fact.reported };
-            if fact.withdrawn.is_some() {
+
+            let entry = CountedObject { stats: stats.clone(), class, id: hash(&stats.uuid), reported: stats.reported };
+            if stats.withdrawn.is_some() {
                 withdrawn.push(entry);
                 continue;
             }
-            *sizes.entry((days_of(fact.reported, fact.time), class)).or_default() += 1;
-            terms += fact.terms.len();
+
+            *sizes.entry((days_of(stats.reported, stats.time), class)).or_default() += 1;
+            term_count += stats.terms.len();
             live.push(entry);
         }
-        withdrawn.sort_by_key(|entry| entry.fact.withdrawn);
-        let hub = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
-        let postings = Postings::of(live.iter().map(|entry| &entry.fact), terms, hub);
+        withdrawn.sort_by_key(|entry| entry.stats.withdrawn);
+
+        let hub_of = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
+        let postings = Postings::of(live.iter().map(|entry| &entry.stats), term_count, hub_of);
         Self { at, participation, live, withdrawn, classes, sizes, postings, checkpoint }
     }
 
@@ -147,22 +154,22 @@ impl ActivitySnapshot {
         audience: Option<ReportAudience>,
         now: u64,
     ) -> Vec<u32> {
-        let counts = |posting: &&Posting| {
+        let is_visible = |posting: &&Posting| {
             places.contains(&(posting.object as usize))
                 && self.class_of(posting.object).is_some_and(|class| class.shows(posting.term, audience, now))
         };
-        let mut objects = Vec::from_iter(postings.iter().filter(counts).map(|posting| posting.object));
+        let mut objects = Vec::from_iter(postings.iter().filter(is_visible).map(|posting| posting.object));
         objects.dedup();
         objects
     }
 
     /// The index range of the live objects that arrived within `span`.
     pub(crate) fn arrived(&self, span: &Range<u64>) -> Range<usize> {
-        within(&self.live, span, |fact| fact.time.0)
+        within(&self.live, span, |stats| stats.time.0)
     }
 
     pub(crate) fn withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
-        within(&self.withdrawn, span, |fact| fact.withdrawn.map_or(0, |time| time.0))
+        within(&self.withdrawn, span, |stats| stats.withdrawn.map_or(0, |time| time.0))
     }
 }
 
@@ -190,6 +197,6 @@ fn class_of<'c>(live: &[CountedObject], classes: &'c [Arc<ObjectStats>], object:
 }
 
 fn within(entries: &[CountedObject], span: &Range<u64>, time: impl Fn(&ObjectStats) -> u64) -> Range<usize> {
-    let position = |limit: u64| entries.partition_point(|entry| time(&entry.fact) < limit);
+    let position = |limit: u64| entries.partition_point(|entry| time(&entry.stats) < limit);
     position(span.start)..position(span.end)
 }

@@ -50,29 +50,30 @@ pub(super) struct DailyTally {
 impl Tally for DailyTally {
     type Snapshot = DailySnapshot;
 
+    /// Recounts the objects that changed since the last update, and returns the new counts. Returns `None` if the
+    /// reader was cancelled.
     fn update(&mut self, reader: &Reader<'_>, context: &GatewayContext) -> Result<Option<DailySnapshot>, ServiceError> {
         // Take the checkpoint, so that a failure forces a full reread.
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
         let first_day = (context.hub.now().0 / DAY_S).saturating_sub(HISTORY_DAYS);
         let since = UnixSeconds(first_day * DAY_S);
         let formats = context.access.formats();
+
+        // Without a list of changes, count everything again.
         let changed = match changed {
             Some(changed) => Vec::from_iter(changed),
             None => self.scan(reader, since, formats)?,
         };
-        for uuid in changed.iter().take_while(|_| !reader.is_cancelled()) {
-            self.subtract(key_of(uuid));
-            let mut added = None;
-            if let Some((handle, time)) = newest(reader, uuid)?.filter(|(it, time)| !it.is_withdrawn && *time >= since)
-                && let Some(found) = reader.extract::<ActivityExtract>(&handle)?
-            {
-                added = self.add(&Arrival::of(&handle, &found.grant, time), &found.rows, formats);
+        for uuid in &changed {
+            if reader.is_cancelled() {
+                break;
             }
-            self.changed.insert(key_of(uuid), added);
+            self.recount_object(reader, uuid, since, formats)?;
         }
         if reader.is_cancelled() {
             return Ok(None);
         }
+
         self.checkpoint = Some(checkpoint.clone());
         let counts = self.positions.values().filter_map(|position| self.counts.get(*position as usize));
         let days = counts.filter(|count| count.objects > 0 && count.arrived >= first_day).cloned().collect();
@@ -103,9 +104,35 @@ impl DailyTally {
         Ok(rest)
     }
 
+    /// Replaces what an object has added to the counts with what its newest version adds.
+    fn recount_object(
+        &mut self,
+        reader: &Reader<'_>,
+        uuid: &ObjectUuid,
+        since: UnixSeconds,
+        formats: &Formats,
+    ) -> Result<(), ServiceError> {
+        self.subtract(key_of(uuid));
+
+        let mut added = None;
+        if let Some((handle, time)) = newest(reader, uuid)?
+            && !handle.is_withdrawn
+            && time >= since
+            && let Some(extract) = reader.extract::<ActivityExtract>(&handle)?
+        {
+            added = self.add(&Arrival::of(&handle, &extract.grant, time), &extract.rows, formats);
+        }
+        self.changed.insert(key_of(uuid), added);
+        Ok(())
+    }
+
+    /// Counts one object, and returns what it added so that this can be subtracted later. Returns `None` if the
+    /// object is not counted.
     fn add(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) -> Option<Contribution> {
         let (label, hub) = arrival.label_and_hub(rows)?;
         let format = formats.get(arrival.media_type).ok()?.name();
+
+        // The object counts under the strictest PAP and all sectors of its parts.
         let mut pap = label.pap;
         let mut sectors = Sectors::default();
         let mut indicators = 0;
@@ -119,12 +146,15 @@ impl DailyTally {
                 _ => {}
             }
         }
+
+        // Find the count that this object belongs to, or start a new one.
         let (day, arrived) = days_of(reported(rows, arrival.time).0, arrival.time);
         let tlp = label.tlp;
         let position = *self.positions.entry((day, arrived, hub, format, tlp, pap, sectors)).or_insert_with(|| {
             self.counts.push(DailyCount { day, arrived, hub, format, tlp, pap, sectors, objects: 0, indicators: 0 });
             self.counts.len() as u32 - 1
         });
+
         let count = self.counts.get_mut(position as usize)?;
         count.objects += 1;
         count.indicators += u64::from(indicators);

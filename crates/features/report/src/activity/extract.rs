@@ -92,46 +92,49 @@ impl Extract for ActivityExtract {
         category(media_type) == FormatCategory::Content
     }
 
+    /// Writes the rows from which an object is counted: its labels, dates, topics and indicators. Writes none for a
+    /// catalogue, or for an object that only refers to another.
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ActivityRow>) {
         let media_type = view.share().media_type.as_str();
         let schema = formats.schema(media_type);
         let units = || view.units().iter().enumerate();
-        let Some((top, container)) = units().find(|(_, unit)| unit.kind == UnitKind::Container) else { return };
+        let Some((container_number, container)) = units().find(|(_, unit)| unit.kind == UnitKind::Container) else {
+            return;
+        };
+
         if is_annotation_event(&view.share().uuid) && view.units().of_kind(UnitKind::Attribute).next().is_none() {
             return;
         }
         if is_catalogue(view.units()) {
             // A reader who sees only some units decides anew.
-            return rows.depends(top, 0..view.units().len());
+            return rows.depends(container_number, 0..view.units().len());
         }
+
+        // An alert is parsed as a whole, so its rows depend on every unit.
         let mut alert = None::<Alert>;
         if media_type == ALERT_MEDIA_TYPE {
-            rows.depends(top, 0..view.units().len());
+            rows.depends(container_number, 0..view.units().len());
             alert = formats.rebuild(view).ok().and_then(|document| serde_json::from_slice(&document).ok());
         }
         if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
             return;
         }
-        add_unit(schema, top, &container, rows);
-        for (number, unit) in units().filter(|(number, _)| *number != top) {
+
+        // The container comes first, because the first row gives the label of the whole object.
+        add_unit(schema, container_number, &container, rows);
+        for (number, unit) in units().filter(|(number, _)| *number != container_number) {
             add_unit(schema, number, &unit, rows);
         }
         if let Some(Alert { description, aware_at, .. }) = alert {
-            rows.push(top, &ActivityRow::Alert { has_description: !description.is_empty(), aware_at });
+            rows.push(container_number, &ActivityRow::Alert { has_description: !description.is_empty(), aware_at });
         }
-        let cited = citations(schema, view.units());
-        for (number, enclosing, indicator) in located_indicators(schema, view) {
-            let mut row = IndicatorRow::of(indicator);
-            row.values.iter_mut().for_each(|(_, is_compared)| *is_compared &= !cited.contains(&number));
-            rows.depends(number, enclosing);
-            rows.push(number, &ActivityRow::Indicator(row));
-        }
+        add_indicator_rows(schema, view, rows);
     }
 }
 
 impl IndicatorRow {
     fn of(indicator: Indicator) -> Self {
-        let values = indicator.observables.iter().map(|it| (hash(it), is_compared(&indicator, it)));
+        let values = indicator.observables.iter().map(|value| (hash(value), is_compared(&indicator, value)));
         Self {
             label: ReportMarking::of(&indicator.marking),
             has_comment: indicator.comment.is_some(),
@@ -142,18 +145,39 @@ impl IndicatorRow {
     }
 }
 
+fn add_indicator_rows(schema: &dyn Schema, view: &VerifiedView, rows: &mut RowWriter<'_, ActivityRow>) {
+    let cited_units = citations(schema, view.units());
+    for (number, enclosing, indicator) in located_indicators(schema, view) {
+        let mut row = IndicatorRow::of(indicator);
+
+        // Citing the same source does not relate two objects.
+        if cited_units.contains(&number) {
+            for (_, is_compared) in &mut row.values {
+                *is_compared = false;
+            }
+        }
+
+        rows.depends(number, enclosing);
+        rows.push(number, &ActivityRow::Indicator(row));
+    }
+}
+
+/// Writes the rows for unit `number`: its label and sectors, dates and topics, and any report tag or creator.
 fn add_unit(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWriter<'_, ActivityRow>) {
     let label = ReportMarking::of(&unit.marking);
     let mut sectors = Sectors::default();
     sectors.add_unit(schema, unit);
     rows.push_distinct(number, &ActivityRow::Part(label, sectors.to_bits()));
+
     let dates = StatedDates::of_unit_in(schema, unit);
     if dates.reported().is_some() {
         rows.push_distinct(number, &ActivityRow::Dates(label, dates));
     }
+
     for key in topics(schema, unit).iter().filter_map(ActivityTermKey::of_topic) {
         rows.push_distinct(number, &ActivityRow::Topic(label, key.0));
     }
+
     match unit.kind {
         UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG) => {
             rows.push_distinct(number, &ActivityRow::Report);

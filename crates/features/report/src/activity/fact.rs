@@ -11,7 +11,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
 use super::arrival::Arrival;
-use super::extract::{ActivityRow, reported};
+use super::extract::{ActivityRow, IndicatorRow, reported};
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash};
 use crate::audience::{ReportAudience, ReportMarking};
 
@@ -98,73 +98,43 @@ impl ObjectStats {
     ) -> Option<Self> {
         let (label, hub) = arrival.label_and_hub(&rows)?;
         let (reported, dated_by) = reported(&rows, arrival.time);
-        let mut parts = Vec::new();
-        let mut terms = Vec::new();
-        let mut values = Vec::new();
-        let mut contributor = None::<String>;
-        let mut first_seen = None::<u64>;
-        let mut warning = None;
-        let mut listed = 0;
-        let mut has_context = false;
-        let mut is_report = false;
-        let since = |then: u64| arrival.time.0.checked_sub(then).map(|delay| u32::try_from(delay).unwrap_or(u32::MAX));
+
+        let mut totals = RowTotals::default();
         for row in rows {
-            match row {
-                ActivityRow::Part(label, bits) => {
-                    let Some((_, part)) = part_of(&mut parts, label) else { continue };
-                    part.sectors = part.sectors.union(Sectors::from_bits(bits));
-                    has_context |= bits != 0;
-                }
-                ActivityRow::Contributor(name) => contributor = contributor.or(Some(name)),
-                ActivityRow::Topic(label, key) => {
-                    let Some((number, _)) = part_of(&mut parts, label) else { continue };
-                    terms.push(ObjectTerm::new(ActivityTermKey(key), number));
-                }
-                ActivityRow::Indicator(indicator) => {
-                    let Some((number, part)) = part_of(&mut parts, indicator.label) else { continue };
-                    for (value, is_compared) in indicator.values {
-                        values.push(value);
-                        terms.extend(is_compared.then(|| ObjectTerm::new(ActivityTermKey::of_value(value), number)));
-                    }
-                    first_seen = first_seen.into_iter().chain(indicator.first_seen).min();
-                    has_context |= indicator.has_comment;
-                    if let Some((type_name, value)) = &indicator.detected {
-                        part.indicators += 1;
-                        listed += u32::from(!lists.find(type_name, value).is_empty());
-                    }
-                }
-                ActivityRow::Alert { has_description, aware_at } => {
-                    has_context |= has_description;
-                    warning = aware_at.and_then(since).map(SharingDelay::Warning);
-                }
-                ActivityRow::Report => is_report = true,
-                ActivityRow::Dates(..) => {}
-            }
+            totals.add_row(row, lists);
         }
-        let dated_part = dated_by.and_then(|label| part_of(&mut parts, label)).map_or(0, |(number, _)| number);
-        let mut fact = Self {
+        let dated_part = match dated_by.and_then(|label| part_of(&mut totals.parts, label)) {
+            Some((number, _)) => number,
+            None => 0,
+        };
+        let delay = totals.compute_delay(arrival.time);
+
+        // A situation report quotes other objects, whose terms must not count twice.
+        let terms = if totals.is_report { Box::default() } else { distinct(totals.terms) };
+
+        let mut stats = Self {
             uuid: arrival.uuid,
             stamp: arrival.stamp,
             time: arrival.time,
             reported,
             dated_part,
-            is_report,
-            source: Arc::new(ObjectAttribution { hub, contributor: contributor.unwrap_or_default() }),
+            is_report: totals.is_report,
+            source: Arc::new(ObjectAttribution { hub, contributor: totals.contributor.unwrap_or_default() }),
             format: formats.get(arrival.media_type).ok()?.name(),
             tlp: label.tlp,
-            parts: parts.into(),
-            terms: if is_report { Box::default() } else { distinct(terms) },
+            parts: totals.parts.into(),
+            terms,
             lacks_terms: false,
             went_to_all: None,
-            values: distinct(values),
+            values: distinct(totals.values),
             consumers: Box::default(),
-            listed,
-            has_context,
+            listed: totals.listed,
+            has_context: totals.has_context,
             withdrawn: None,
-            delay: warning.or(first_seen.and_then(since).map(SharingDelay::Release)),
+            delay,
         };
-        fact.sample(sampling);
-        Some(fact)
+        stats.sample(sampling);
+        Some(stats)
     }
 
     /// A grouping key. Objects with the same hub, format, labels and totals pass the same filters, so one check covers them all.
@@ -227,6 +197,77 @@ impl ObjectStats {
 
     fn admits(&self, part: usize, audience: ReportAudience, now: u64) -> bool {
         self.parts.get(part).is_some_and(|part| audience.admits(&part.label, now))
+    }
+}
+
+/// What the rows of one object add up to. Most fields become those of its [`ObjectStats`].
+#[derive(Default)]
+struct RowTotals {
+    parts: Vec<LabelTotals>,
+    terms: Vec<ObjectTerm>,
+    values: Vec<u64>,
+    contributor: Option<String>,
+    /// The earliest time at which any indicator was seen.
+    first_seen: Option<u64>,
+    /// When the sender of an alert became aware.
+    aware_at: Option<u64>,
+    listed: u32,
+    has_context: bool,
+    is_report: bool,
+}
+
+impl RowTotals {
+    /// Adds one row of the object's extract. A row whose label no longer fits into `parts` is skipped.
+    fn add_row(&mut self, row: ActivityRow, lists: &WarningLists) {
+        match row {
+            ActivityRow::Part(label, sector_bits) => {
+                let Some((_, part)) = part_of(&mut self.parts, label) else { return };
+                part.sectors = part.sectors.union(Sectors::from_bits(sector_bits));
+                self.has_context |= sector_bits != 0;
+            }
+            ActivityRow::Contributor(name) => {
+                // The first one counts.
+                self.contributor.get_or_insert(name);
+            }
+            ActivityRow::Topic(label, key) => {
+                let Some((number, _)) = part_of(&mut self.parts, label) else { return };
+                self.terms.push(ObjectTerm::new(ActivityTermKey(key), number));
+            }
+            ActivityRow::Indicator(indicator) => self.add_indicator(indicator, lists),
+            ActivityRow::Alert { has_description, aware_at } => {
+                self.has_context |= has_description;
+                self.aware_at = aware_at;
+            }
+            ActivityRow::Report => self.is_report = true,
+            ActivityRow::Dates(..) => {}
+        }
+    }
+
+    fn add_indicator(&mut self, indicator: IndicatorRow, lists: &WarningLists) {
+        let Some((number, part)) = part_of(&mut self.parts, indicator.label) else { return };
+        for (value, is_compared) in indicator.values {
+            self.values.push(value);
+            if is_compared {
+                self.terms.push(ObjectTerm::new(ActivityTermKey::of_value(value), number));
+            }
+        }
+
+        self.first_seen = self.first_seen.into_iter().chain(indicator.first_seen).min();
+        self.has_context |= indicator.has_comment;
+        if let Some((type_name, value)) = &indicator.detected {
+            part.indicators += 1;
+            self.listed += u32::from(!lists.find(type_name, value).is_empty());
+        }
+    }
+
+    /// Computes how long the object took to arrive. Times after the arrival are ignored.
+    fn compute_delay(&self, arrival: UnixSeconds) -> Option<SharingDelay> {
+        let seconds_since =
+            |time: u64| arrival.0.checked_sub(time).map(|delay| u32::try_from(delay).unwrap_or(u32::MAX));
+        if let Some(seconds) = self.aware_at.and_then(seconds_since) {
+            return Some(SharingDelay::Warning(seconds));
+        }
+        self.first_seen.and_then(seconds_since).map(SharingDelay::Release)
     }
 }
 

@@ -85,21 +85,34 @@ struct MetricsAccumulator<'f> {
 }
 
 impl Participation {
-    /// Computes the metrics from `facts`, sorted by time. Objects before the first week only mark their values as known.
-    pub(super) fn of(facts: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
-        let mut known = HashSet::new();
+    /// Computes the metrics from `objects`, sorted by time. Objects before the first week only mark their values as known.
+    pub(super) fn of(objects: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
+        let mut known_values = HashSet::new();
         let mut hubs = BTreeMap::<_, MetricsAccumulator<'_>>::new();
         let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();
-        for fact in facts {
-            let new =
-                fact.values.iter().filter(|value| fact.withdrawn.is_none() && known.insert(**value)).count() as u64;
-            let weeks_ago = usize::try_from(today.saturating_sub(fact.time.0 / DAY_S) / 7).unwrap_or(WEEKS);
-            let (Some(hub), Some(week)) = (fact.source.hub, (WEEKS - 1).checked_sub(weeks_ago)) else { continue };
-            hubs.entry(hub).or_default().add(fact, week, new);
-            if !fact.source.contributor.is_empty() {
-                contributors.entry((hub, fact.source.contributor.as_str())).or_default().add(fact, week, new);
+
+        for stats in objects {
+            // A value is credited to the earliest object that contains it and is not withdrawn.
+            let mut first_reported = 0;
+            if stats.withdrawn.is_none() {
+                for value in &stats.values {
+                    first_reported += u64::from(known_values.insert(*value));
+                }
+            }
+
+            let weeks_ago = usize::try_from(today.saturating_sub(stats.time.0 / DAY_S) / 7).unwrap_or(WEEKS);
+            let Some(week) = (WEEKS - 1).checked_sub(weeks_ago) else { continue };
+            let Some(hub) = stats.source.hub else { continue };
+            hubs.entry(hub).or_default().add(stats, week, first_reported);
+            if !stats.source.contributor.is_empty() {
+                contributors.entry((hub, stats.source.contributor.as_str())).or_default().add(
+                    stats,
+                    week,
+                    first_reported,
+                );
             }
         }
+
         let contributors =
             contributors.into_iter().map(|((hub, name), sums)| ((hub, name.to_owned()), sums.finish(sampling)));
         Self {
@@ -125,29 +138,39 @@ impl ParticipationMetrics {
 }
 
 impl<'f> MetricsAccumulator<'f> {
-    fn add(&mut self, fact: &'f ObjectStats, week: usize, first_reported: u64) {
+    /// Adds an object that arrived in `week`, and was the first to contain `first_reported` of its values.
+    fn add(&mut self, stats: &'f ObjectStats, week: usize, first_reported: u64) {
         let sums = &mut self.indicators;
-        if fact.withdrawn.is_some() {
+        if stats.withdrawn.is_some() {
             sums.withdrawn += 1;
             return;
         }
-        let whole = fact.whole();
+
+        let totals = stats.whole();
         sums.objects += 1;
         sums.first_reported += first_reported;
         if let Some(objects) = sums.weeks.get_mut(week) {
             *objects += 1;
         }
-        sums.with_context += u64::from(fact.has_context);
-        sums.sighted += u64::from(!fact.consumers.is_empty());
-        sums.indicators += u64::from(whole.indicators);
-        sums.listed += u64::from(fact.listed);
-        *sums.formats.entry(fact.format).or_default() += 1;
-        *sums.labels.entry(fact.tlp).or_default() += 1;
-        whole.sectors.iter().for_each(|sector| *sums.sectors.entry(sector).or_default() += 1);
-        self.values.extend(&fact.values);
-        self.consumers.extend(&fact.consumers);
-        self.contributors.extend(Some(fact.source.contributor.as_str()).filter(|name| !name.is_empty()));
-        match fact.delay {
+        sums.with_context += u64::from(stats.has_context);
+        sums.sighted += u64::from(!stats.consumers.is_empty());
+        sums.indicators += u64::from(totals.indicators);
+        sums.listed += u64::from(stats.listed);
+
+        *sums.formats.entry(stats.format).or_default() += 1;
+        *sums.labels.entry(stats.tlp).or_default() += 1;
+        for sector in totals.sectors.iter() {
+            *sums.sectors.entry(sector).or_default() += 1;
+        }
+
+        // These are sets, so that what several objects share counts once.
+        self.values.extend(&stats.values);
+        self.consumers.extend(&stats.consumers);
+        if !stats.source.contributor.is_empty() {
+            self.contributors.insert(&stats.source.contributor);
+        }
+
+        match stats.delay {
             Some(SharingDelay::Release(seconds)) => self.to_release.push(seconds),
             Some(SharingDelay::Warning(seconds)) => self.to_warning.push(seconds),
             None => {}

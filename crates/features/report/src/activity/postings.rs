@@ -21,35 +21,40 @@ pub(crate) struct Posting {
 pub(crate) struct Postings(Vec<Posting>);
 
 impl Postings {
-    /// Indexes `facts`, given in arrival order. `terms` is their total term count, and `hub` maps an object index to its hub.
+    /// Indexes the terms of `objects`, given in arrival order. `hub_of` maps an object's index to its hub.
     pub(super) fn of<'f, H: PartialEq>(
-        facts: impl Iterator<Item = &'f Arc<ObjectStats>> + Clone,
-        terms: usize,
-        hub: impl Fn(u32) -> H,
+        objects: impl Iterator<Item = &'f Arc<ObjectStats>> + Clone,
+        term_count: usize,
+        hub_of: impl Fn(u32) -> H,
     ) -> Self {
-        let order = |posting: &Posting| (posting.term.key(), posting.object);
-        let passes = terms.div_ceil(PASS_TERMS) as u64;
-        let mut sorted = Vec::new();
-        let mut kept = Vec::new();
+        let sort_key = |posting: &Posting| (posting.term.key(), posting.object);
+        let mut candidates = Vec::new();
+        let mut indexed = Vec::new();
+
+        // To bound memory, each pass sorts only a share of the keys.
+        let passes = term_count.div_ceil(PASS_TERMS) as u64;
         for pass in 0..passes {
-            sorted.clear();
-            for (fact, object) in facts.clone().zip(0..) {
-                let terms = fact.terms.iter().filter(|term| term.key().0 % passes == pass);
-                sorted.extend(terms.map(|&term| Posting { term, object }));
+            candidates.clear();
+            for (stats, object) in objects.clone().zip(0..) {
+                let terms = stats.terms.iter().filter(|term| term.key().0 % passes == pass);
+                candidates.extend(terms.map(|&term| Posting { term, object }));
             }
-            sorted.sort_unstable_by_key(order);
-            for equal in by_key(&sorted) {
-                let Some((first, others)) = equal.split_first() else { continue };
-                let crosses = || others.iter().any(|other| hub(other.object) != hub(first.object));
-                // Another hub may know an actor by another name.
-                if first.term.key().kind() != TermKeyKind::Value || crosses() {
-                    kept.extend_from_slice(equal);
+            candidates.sort_unstable_by_key(sort_key);
+
+            // A value is indexed only if several hubs mention it. Other terms always are, because another hub may
+            // know an actor by another name.
+            for group in by_key(&candidates) {
+                let Some((first, others)) = group.split_first() else { continue };
+                let is_value = first.term.key().kind() == TermKeyKind::Value;
+                if !is_value || others.iter().any(|other| hub_of(other.object) != hub_of(first.object)) {
+                    indexed.extend_from_slice(group);
                 }
             }
         }
-        kept.sort_unstable_by_key(order);
-        kept.shrink_to_fit();
-        Self(kept)
+
+        indexed.sort_unstable_by_key(sort_key);
+        indexed.shrink_to_fit();
+        Self(indexed)
     }
 
     pub(crate) fn by_key(&self) -> impl Iterator<Item = &[Posting]> {
@@ -58,8 +63,8 @@ impl Postings {
 
     /// Returns the postings of `key`, or `None` if the key is not indexed. Objects may still contain such a key.
     pub(crate) fn of_key(&self, key: ActivityTermKey) -> Option<&[Posting]> {
-        let start = self.0.partition_point(|it| it.term.key() < key);
-        let end = self.0.partition_point(|it| it.term.key() <= key);
+        let start = self.0.partition_point(|posting| posting.term.key() < key);
+        let end = self.0.partition_point(|posting| posting.term.key() <= key);
         self.0.get(start..end).filter(|postings| !postings.is_empty())
     }
 }

@@ -14,7 +14,7 @@ use super::arrival::{Arrival, newest};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
 use super::extract::{ActivityExtract, ActivityRow};
 use super::fact::{DAY_S, ObjectAttribution, ObjectStats};
-use super::term::{ObjectTerm, TermKeyKind, hash, repeated};
+use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash, repeated};
 use super::viewers::Tally;
 
 /// Maximum number of value hashes in a tally (16 MB). Beyond it, values are sampled and their counts become estimates.
@@ -58,21 +58,26 @@ fn withdrawn_at(context: &GatewayContext, handle: &ObjectHandle) -> Result<Optio
 impl Tally for ActivityTally {
     type Snapshot = ActivitySnapshot;
 
+    /// Rereads the objects that changed since the last update, and builds a new snapshot. Returns `None` if the
+    /// last snapshot is still right, or the reader was cancelled.
     fn update(
         &mut self,
         reader: &Reader<'_>,
         context: &GatewayContext,
     ) -> Result<Option<ActivitySnapshot>, ServiceError> {
         // Take the state, so that a failure forces a full reread.
-        let (earlier, summed_on) = self.state.take().unzip();
-        let (checkpoint, changed) = reader.changed_since(earlier.as_ref())?;
+        let (last_checkpoint, last_day) = self.state.take().unzip();
+        let (checkpoint, changed) = reader.changed_since(last_checkpoint.as_ref())?;
+
         let now = context.hub.now();
         let today = now.0 / DAY_S;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * DAY_S);
-        let has_new_basis = !earlier.is_some_and(|earlier| earlier.has_basis_of(&checkpoint));
+        let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_basis_of(&checkpoint));
         let guard = context.publisher.benign.guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
-        let mut is_changed = summed_on != Some(today) || changed.is_none();
+
+        // A new day moves the counted period. Without a list of changes, everything is read again.
+        let mut needs_snapshot = last_day != Some(today) || changed.is_none();
         let mut changed = match changed {
             Some(changed) => changed,
             None => self.scan(&round)?,
@@ -82,13 +87,16 @@ impl Tally for ActivityTally {
             if reader.is_cancelled() {
                 return Ok(None);
             }
-            is_changed |= self.read(&round, uuid)?;
+            needs_snapshot |= self.read(&round, uuid)?;
         }
+
         self.state = Some((checkpoint.clone(), today));
-        if !is_changed {
+        if !needs_snapshot {
             return Ok(None);
         }
-        self.facts.retain(|_, fact| fact.withdrawn.unwrap_or(fact.time) >= since);
+
+        // Drop the objects that have left the period, and the sources that nothing refers to any more.
+        self.facts.retain(|_, stats| stats.withdrawn.unwrap_or(stats.time) >= since);
         self.measure();
         self.sources.retain(|source| Arc::strong_count(source) > 1);
         Ok(Some(ActivitySnapshot::of(self.facts.values(), self.sampling, now, checkpoint)))
@@ -105,21 +113,31 @@ impl ActivityTally {
         let mut scanned = Vec::new();
         let rest = round.reader.scan_extracts::<ActivityExtract>(round.since, |object, rows| {
             let arrival = Arrival::scanned(object);
-            let known = self.remove(&object.uuid).filter(|it| it.stamp == arrival.stamp && it.consumers.is_empty());
-            let Some(mut fact) = known.or_else(|| self.new_fact(round, &arrival, rows).map(Arc::new)) else { return };
-            let went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { object.went_to_all };
-            if fact.went_to_all != went_to_all {
-                Arc::make_mut(&mut fact).went_to_all = went_to_all;
+
+            // Reuse the statistics of an unchanged object, unless they include sightings, which may be outdated.
+            let reusable =
+                self.remove(&object.uuid).filter(|old| old.stamp == arrival.stamp && old.consumers.is_empty());
+            let Some(mut stats) = reusable.or_else(|| self.new_fact(round, &arrival, rows).map(Arc::new)) else {
+                return;
+            };
+
+            let went_to_all = if stats.tlp > Tlp::Green { Some(false) } else { object.went_to_all };
+            if stats.went_to_all != went_to_all {
+                Arc::make_mut(&mut stats).went_to_all = went_to_all;
             }
             scanned.push(object.uuid);
-            self.insert(fact);
+            self.insert(stats);
         })?;
+
         scanned.sort_unstable();
         let was_scanned = |uuid: &ObjectUuid| scanned.binary_search(uuid).is_ok();
+
+        // The scan does not read sightings.
         let mut rest = BTreeSet::from_iter(rest);
         rest.extend(round.context.sightings.sighted_objects()?.into_iter().filter(was_scanned));
         // The feed dates a withdrawal by the last arrival before it, which may be before the period.
-        rest.extend(self.facts.values().filter(|fact| fact.withdrawn.is_some()).map(|fact| fact.uuid));
+        rest.extend(self.facts.values().filter(|stats| stats.withdrawn.is_some()).map(|stats| stats.uuid));
+
         self.facts.retain(|uuid, _| was_scanned(uuid) || rest.contains(uuid));
         self.measure();
         Ok(rest)
@@ -128,37 +146,48 @@ impl ActivityTally {
     /// Rereads one object and returns whether the tally changed.
     fn read(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
         let TallyUpdate { reader, context, .. } = round;
-        let known = self.remove(&uuid);
-        let counted = known.is_some();
-        let Some((handle, time)) = newest(reader, &uuid)? else { return Ok(counted) };
-        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(counted) };
+
+        // Remove the object first. If it no longer counts, that removal is the only change.
+        let previous = self.remove(&uuid);
+        let was_counted = previous.is_some();
+        let Some((handle, time)) = newest(reader, &uuid)? else { return Ok(was_counted) };
+        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(was_counted) };
         let withdrawn = withdrawn_at(context, &handle)?;
         if withdrawn.unwrap_or(time) < round.since {
-            return Ok(counted);
+            return Ok(was_counted);
         }
+
+        // The extract is needed only if the version or the viewer's access has changed.
         let stamp = (handle.object.version, grant.digest());
-        let mut fact = match known.as_deref().filter(|fact| fact.stamp == stamp) {
+        let mut stats = match previous.as_deref().filter(|stats| stats.stamp == stamp) {
             Some(unchanged) => unchanged.clone(),
             None => {
-                let Some(found) = reader.extract::<ActivityExtract>(&handle)? else { return Ok(counted) };
-                let arrival = Arrival::of(&handle, &found.grant, time);
-                let Some(fact) = self.new_fact(round, &arrival, found.rows) else { return Ok(counted) };
-                fact
+                let Some(extract) = reader.extract::<ActivityExtract>(&handle)? else { return Ok(was_counted) };
+                let arrival = Arrival::of(&handle, &extract.grant, time);
+                let Some(stats) = self.new_fact(round, &arrival, extract.rows) else { return Ok(was_counted) };
+                stats
             }
         };
-        fact.withdrawn = withdrawn;
+
+        // Withdrawal, sightings and recipients can change without a new version.
+        stats.withdrawn = withdrawn;
         if !handle.is_withdrawn {
-            fact.set_sightings(&context.sightings.visible(reader, &handle)?, &handle.origin, &context.hub.id());
+            stats.set_sightings(&context.sightings.visible(reader, &handle)?, &handle.origin, &context.hub.id());
         }
-        if fact.went_to_all.is_none() || round.has_new_basis {
-            fact.went_to_all = if fact.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };
-            self.unsettled.extend(fact.went_to_all.is_none().then_some(uuid));
+        if stats.went_to_all.is_none() || round.has_new_basis {
+            stats.went_to_all =
+                if stats.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };
+            if stats.went_to_all.is_none() {
+                self.unsettled.insert(uuid);
+            }
         }
+
         // Reuse unchanged statistics. The last snapshot also holds them, so a full reread would otherwise double memory use.
-        let state = |fact: &ObjectStats| (fact.stamp, fact.withdrawn, fact.went_to_all);
-        let unchanged = known.filter(|known| state(known) == state(&fact) && known.consumers == fact.consumers);
+        let state = |stats: &ObjectStats| (stats.stamp, stats.withdrawn, stats.went_to_all);
+        let unchanged =
+            previous.filter(|previous| state(previous) == state(&stats) && previous.consumers == stats.consumers);
         let is_changed = unchanged.is_none();
-        self.insert(unchanged.unwrap_or_else(|| Arc::new(fact)));
+        self.insert(unchanged.unwrap_or_else(|| Arc::new(stats)));
         Ok(is_changed)
     }
 
@@ -168,35 +197,35 @@ impl ActivityTally {
         arrival: &Arrival<'_>,
         rows: Vec<ActivityRow>,
     ) -> Option<ObjectStats> {
-        let mut fact = ObjectStats::of(arrival, rows, round.context.access.formats(), round.lists, self.sampling)?;
-        match self.sources.get(&fact.source) {
-            Some(known) => fact.source = known.clone(),
+        let mut stats = ObjectStats::of(arrival, rows, round.context.access.formats(), round.lists, self.sampling)?;
+        match self.sources.get(&stats.source) {
+            Some(known) => stats.source = known.clone(),
             None => {
-                self.sources.insert(fact.source.clone());
+                self.sources.insert(stats.source.clone());
             }
         }
-        Some(fact)
+        Some(stats)
     }
 
     fn measure(&mut self) {
-        self.values = self.facts.values().map(|fact| fact.values.len()).sum();
-        self.terms = self.facts.values().map(|fact| fact.terms.len()).sum();
+        self.values = self.facts.values().map(|stats| stats.values.len()).sum();
+        self.terms = self.facts.values().map(|stats| stats.terms.len()).sum();
     }
 
     fn remove(&mut self, uuid: &ObjectUuid) -> Option<Arc<ObjectStats>> {
-        let fact = self.facts.remove(uuid)?;
-        self.values -= fact.values.len();
-        self.terms -= fact.terms.len();
-        Some(fact)
+        let stats = self.facts.remove(uuid)?;
+        self.values -= stats.values.len();
+        self.terms -= stats.terms.len();
+        Some(stats)
     }
 
-    fn insert(&mut self, fact: Arc<ObjectStats>) {
-        self.values += fact.values.len();
-        self.terms += fact.terms.len();
-        self.facts.insert(fact.uuid, fact);
+    fn insert(&mut self, stats: Arc<ObjectStats>) {
+        self.values += stats.values.len();
+        self.terms += stats.terms.len();
+        self.facts.insert(stats.uuid, stats);
         while self.values > VALUES_MAX {
             self.sampling += 1;
-            self.values = self.facts.values_mut().map(|fact| Arc::make_mut(fact).sample(self.sampling)).sum();
+            self.values = self.facts.values_mut().map(|stats| Arc::make_mut(stats).sample(self.sampling)).sum();
         }
         if self.terms > TERMS_MAX {
             self.shed_terms(TERMS_MAX / 4 * 3);
@@ -205,28 +234,41 @@ impl ActivityTally {
 
     /// Drops terms of the oldest objects until `target` remain: first the values that only one hub has reported, then any.
     pub(super) fn shed_terms(&mut self, target: usize) {
-        let shared = repeated(|| {
-            self.facts.values().flat_map(|fact| {
-                let hub = hash(&fact.source.hub) as u32;
-                fact.terms.iter().map(move |term| (term.key(), hub))
-            })
-        });
-        let mut facts: Vec<_> = self.facts.values_mut().collect();
-        facts.sort_by_cached_key(|fact| fact.time);
-        let is_wanted = |term: &ObjectTerm| term.key().kind() != TermKeyKind::Value || shared.contains(&term.key());
-        for keeps_wanted in [true, false] {
-            for fact in &mut facts {
+        let shared_keys = self.find_keys_of_several_hubs();
+        let is_important =
+            |term: &ObjectTerm| term.key().kind() != TermKeyKind::Value || shared_keys.contains(&term.key());
+        let mut oldest_first: Vec<_> = self.facts.values_mut().collect();
+        oldest_first.sort_by_cached_key(|stats| stats.time);
+
+        for keeps_important in [true, false] {
+            for stats in &mut oldest_first {
                 if self.terms <= target {
                     return;
                 }
-                let kept: Box<[ObjectTerm]> =
-                    fact.terms.iter().copied().filter(|it| keeps_wanted && is_wanted(it)).collect();
-                if kept.len() < fact.terms.len() {
-                    self.terms -= fact.terms.len() - kept.len();
-                    let fact = Arc::make_mut(fact);
-                    (fact.terms, fact.lacks_terms) = (kept, true);
+
+                let remaining: Box<[ObjectTerm]> = if keeps_important {
+                    stats.terms.iter().copied().filter(is_important).collect()
+                } else {
+                    Box::default()
+                };
+
+                // `make_mut` copies statistics that a snapshot shares, so call it only for a real change.
+                if remaining.len() < stats.terms.len() {
+                    self.terms -= stats.terms.len() - remaining.len();
+                    let stats = Arc::make_mut(stats);
+                    stats.terms = remaining;
+                    stats.lacks_terms = true;
                 }
             }
         }
+    }
+
+    fn find_keys_of_several_hubs(&self) -> HashSet<ActivityTermKey> {
+        repeated(|| {
+            self.facts.values().flat_map(|stats| {
+                let hub = hash(&stats.source.hub) as u32;
+                stats.terms.iter().map(move |term| (term.key(), hub))
+            })
+        })
     }
 }

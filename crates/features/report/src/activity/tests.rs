@@ -131,9 +131,9 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
         bench.hub.hub.pass(DAY_S);
         tally.update(&reader.refreshed(), &peer).unwrap().unwrap()
     });
-    let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.fact));
-    let keys: Vec<Vec<_>> = facts.iter().map(|fact| fact.keys(None, 0).collect()).collect();
-    assert!(keys[0].len() == 1 && keys[0] == keys[1] && facts.iter().all(|fact| fact.lacks_terms), "{keys:?}");
+    let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.stats));
+    let keys: Vec<Vec<_>> = facts.iter().map(|stats| stats.keys(None, 0).collect()).collect();
+    assert!(keys[0].len() == 1 && keys[0] == keys[1] && facts.iter().all(|stats| stats.lacks_terms), "{keys:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,7 +147,7 @@ async fn counts_from_extracts_equal_counts_from_objects_under_each_policy() {
         for policy in TestGateway::READ_POLICIES.into_iter().rev() {
             bench.hub.adopt_policy(policy);
             let counted = bench.counted().await;
-            let facts = Vec::from_iter(counted.live.iter().map(|it| (it.fact.terms.clone(), it.fact.went_to_all)));
+            let facts = Vec::from_iter(counted.live.iter().map(|it| (it.stats.terms.clone(), it.stats.went_to_all)));
             let participation = &counted.participation;
             results.push((bench.days().await, facts, participation.hubs.clone(), participation.contributors.clone()));
         }

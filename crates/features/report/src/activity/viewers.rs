@@ -88,13 +88,18 @@ impl<T: Tally> ViewerTallies<T> {
                 None => tokio::time::sleep(ROOM_PAUSE).await,
             }
         };
+
         if let Ok(updated) = tokio::time::timeout_at(deadline, self.update(viewer.clone())).await {
             updated?;
         }
+
+        // A snapshot is shown only if it is recent, and was counted under the current policy.
         let latest = viewer.latest.lock().clone();
-        let Some((latest, _)) = latest.filter(|(_, held)| held.elapsed() < AGE_MAX) else { return Ok(None) };
-        let now = self.read(viewer, |reader, _| Ok(reader.checkpoint()?)).await?;
-        Ok(now.has_basis_of(T::checkpoint(&latest)).then_some(latest))
+        let Some((latest, _)) = latest.filter(|(_, confirmed_at)| confirmed_at.elapsed() < AGE_MAX) else {
+            return Ok(None);
+        };
+        let checkpoint = self.read(viewer, |reader, _| Ok(reader.checkpoint()?)).await?;
+        Ok(checkpoint.has_basis_of(T::checkpoint(&latest)).then_some(latest))
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
@@ -133,10 +138,12 @@ impl<T: Tally> ViewerTallies<T> {
 
     /// Finds or creates the principal's tally. Returns `None` if all tally slots are currently in use.
     fn viewer(&self, principal: Principal) -> Option<Arc<ViewerTally<T>>> {
+        // Viewers that policy treats alike share a tally, unless their access depends on their own assets.
         let client = Client { cleared: false, ..principal.client };
-        let is_alone = client.kind == ClientKind::Constituent || principal.assets.is_some();
-        let key = (client.clone(), is_alone.then_some(principal.account));
+        let needs_own_tally = client.kind == ClientKind::Constituent || principal.assets.is_some();
+        let key = (client.clone(), needs_own_tally.then_some(principal.account));
         let principal = Principal { account: AccountId::of_connector("console"), client, ..principal };
+
         let mut viewers = self.viewers.lock();
         let viewer = match viewers.iter().position(|(viewer, _)| viewer.key == key) {
             Some(position) => {
@@ -146,29 +153,43 @@ impl<T: Tally> ViewerTallies<T> {
             }
             None => {
                 if viewers.len() >= VIEWERS_MAX {
-                    // Evict constituents first, and never evict staff for them. Evicting a running count would free no memory.
-                    let is_idle = |viewer: &ViewerTally<T>| viewer.tally.try_lock().is_ok();
-                    let constituent = viewers.iter().position(|(it, _)| it.key.1.is_some() && is_idle(it));
-                    let any = || viewers.iter().position(|(it, _)| key.1.is_none() && is_idle(it));
-                    let position = constituent.or_else(any)?;
+                    let position = Self::choose_tally_to_evict(&viewers, &key)?;
                     viewers.remove(position);
                 }
                 let principal = Mutex::new(principal);
                 Arc::new(ViewerTally { key, principal, tally: Arc::default(), latest: Mutex::default() })
             }
         };
+
+        // The most recently used tally goes last.
         viewers.push((viewer.clone(), Instant::now()));
         Some(viewer)
+    }
+
+    /// Chooses the tally that makes room for one with `new_key`. Constituents go first, and never displace staff.
+    fn choose_tally_to_evict(
+        viewers: &[Timed<ViewerTally<T>>],
+        new_key: &(Client, Option<AccountId>),
+    ) -> Option<usize> {
+        // Evicting a running count would free no memory.
+        let is_idle = |viewer: &ViewerTally<T>| viewer.tally.try_lock().is_ok();
+
+        let constituent = viewers.iter().position(|(viewer, _)| viewer.key.1.is_some() && is_idle(viewer));
+        let (_, new_constituent) = new_key;
+        if constituent.is_some() || new_constituent.is_some() {
+            return constituent;
+        }
+        viewers.iter().position(|(viewer, _)| is_idle(viewer))
     }
 
     /// Once started, the update continues even if this future is dropped.
     async fn update(&self, viewer: Arc<ViewerTally<T>>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
         self.read(viewer.clone(), move |reader, context| {
-            let counted = tally.update(reader, context)?.map(Arc::new);
+            let snapshot = tally.update(reader, context)?.map(Arc::new);
             let mut latest = viewer.latest.lock();
-            let counted = counted.or_else(|| latest.take().map(|(unchanged, _)| unchanged));
-            *latest = counted.map(|counted| (counted, Instant::now()));
+            let snapshot = snapshot.or_else(|| latest.take().map(|(unchanged, _)| unchanged));
+            *latest = snapshot.map(|snapshot| (snapshot, Instant::now()));
             Ok(())
         })
         .await

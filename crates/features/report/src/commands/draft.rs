@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use cresset_api::client::ControlClient;
-use cresset_api::{CommandResult, Output, Table};
+use cresset_api::{CommandError, CommandResult, Output, Table};
 
 use super::request::{ReportScope, once_counted, read_text};
 use crate::control::{ControlDraftRequest, DRAFT_ROUTE};
@@ -67,49 +67,12 @@ pub(super) struct WriteArguments {
     scope: ReportScope,
 }
 
+/// Sends the subcommand's change to the hub, and prints the resulting draft.
 pub(super) fn run(client: &ControlClient, command: &DraftCommand, output: Output) -> CommandResult {
-    let mut change = DraftChange::default();
-    let mut decide = |entry: &EntryArguments, state, position, comment| {
-        change.entry = Some(EntryChange { id: entry.entry.clone(), state, position, comment });
-    };
-    let scope = match command {
-        DraftCommand::Draft(scope) => scope,
-        DraftCommand::Pin { entry, position } => {
-            decide(entry, Some(EntryState::Pinned), *position, None);
-            &entry.scope
-        }
-        DraftCommand::Drop(entry) => {
-            decide(entry, Some(EntryState::Dropped), None, None);
-            &entry.scope
-        }
-        DraftCommand::Reset(entry) => {
-            decide(entry, Some(EntryState::Listed), None, None);
-            &entry.scope
-        }
-        DraftCommand::Comment { entry, text } => {
-            decide(entry, None, None, Some(text.clone()));
-            &entry.scope
-        }
-        DraftCommand::Write(texts) => {
-            let lines = |items: &[String]| (!items.is_empty()).then(|| items.join("\n"));
-            change.texts = Some(TextChange {
-                key_points: lines(&texts.key_point),
-                actions: lines(&texts.action),
-                assessment: texts.assessment.as_deref().map(read_text).transpose()?,
-                label: texts.label.clone(),
-                revision: None,
-            });
-            &texts.scope
-        }
-        DraftCommand::Clear(scope) => {
-            change.clear = true;
-            scope
-        }
-    };
-    let request = ControlDraftRequest {
-        account: scope.account.clone(),
-        change: DraftChange { report: scope.request(), ..change },
-    };
+    let scope = command.scope();
+    let change = DraftChange { report: scope.request(), ..command.to_change()? };
+    let request = ControlDraftRequest { account: scope.account.clone(), change };
+
     let lists_all = matches!(command, DraftCommand::Draft(_));
     output.finish(&once_counted(client, DRAFT_ROUTE, &request)?, |draft: &DraftView| {
         let listed = if lists_all { entries(draft, EntryState::Listed, "Other entries") } else { String::new() };
@@ -119,6 +82,56 @@ pub(super) fn run(client: &ControlClient, command: &DraftCommand, output: Output
             decisions(draft)
         )
     })
+}
+
+impl DraftCommand {
+    fn scope(&self) -> &ReportScope {
+        match self {
+            Self::Draft(scope) | Self::Clear(scope) => scope,
+            Self::Pin { entry, .. } | Self::Drop(entry) | Self::Reset(entry) | Self::Comment { entry, .. } => {
+                &entry.scope
+            }
+            Self::Write(texts) => &texts.scope,
+        }
+    }
+
+    /// Returns the change that the subcommand asks for, without its period and audience.
+    fn to_change(&self) -> Result<DraftChange, CommandError> {
+        let mut change = DraftChange::default();
+        match self {
+            Self::Draft(_) => {}
+            Self::Pin { entry, position } => {
+                change.entry = Some(EntryChange { position: *position, ..entry.to_change(Some(EntryState::Pinned)) });
+            }
+            Self::Drop(entry) => change.entry = Some(entry.to_change(Some(EntryState::Dropped))),
+            Self::Reset(entry) => change.entry = Some(entry.to_change(Some(EntryState::Listed))),
+            Self::Comment { entry, text } => {
+                change.entry = Some(EntryChange { comment: Some(text.clone()), ..entry.to_change(None) });
+            }
+            Self::Write(texts) => change.texts = Some(texts.to_change()?),
+            Self::Clear(_) => change.clear = true,
+        }
+        Ok(change)
+    }
+}
+
+impl EntryArguments {
+    fn to_change(&self, state: Option<EntryState>) -> EntryChange {
+        EntryChange { id: self.entry.clone(), state, position: None, comment: None }
+    }
+}
+
+impl WriteArguments {
+    fn to_change(&self) -> Result<TextChange, CommandError> {
+        let join_lines = |items: &[String]| if items.is_empty() { None } else { Some(items.join("\n")) };
+        Ok(TextChange {
+            key_points: join_lines(&self.key_point),
+            actions: join_lines(&self.action),
+            assessment: self.assessment.as_deref().map(read_text).transpose()?,
+            label: self.label.clone(),
+            revision: None,
+        })
+    }
 }
 
 fn decisions(draft: &DraftView) -> String {

@@ -20,8 +20,8 @@ use self::draft::DraftCommand;
 use self::request::{ReportScope, once_counted, read_text};
 use crate::control::{ControlReportRequest, OBJECTS_ROUTE, REPORT_ROUTE, ReportObjectsRequest};
 use crate::listing::ReportObjectPage;
-use crate::model::Report;
-use crate::overview::{ConstituentCount, KeyPoint};
+use crate::model::{LabelOrigin, Report};
+use crate::overview::{Affected, KeyPoint};
 use crate::request::ReportRequest;
 
 /// The examples that `--help` shows.
@@ -95,24 +95,32 @@ struct ReportOutput {
     published: Option<PublishResponse>,
 }
 
-/// Runs `cresset report`.
+/// Runs `cresset report`: builds the report, writes the requested files and publishes it if asked to. A subcommand
+/// or `--objects` does something else instead.
 pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) -> CommandResult {
     if let Some(command) = &arguments.command {
         return draft::run(client, command, output);
     }
+
     let account = arguments.scope.account.clone();
     if let Some(query) = arguments.objects.clone() {
-        let order = ReportObjectsRequest { account, query, page: arguments.page.unwrap_or(1) };
-        return output.finish(&once_counted(client, OBJECTS_ROUTE, &order)?, listing);
+        let request = ReportObjectsRequest { account, query, page: arguments.page.unwrap_or(1) };
+        return output.finish(&once_counted(client, OBJECTS_ROUTE, &request)?, listing);
     }
+
+    let assessment = match &arguments.assessment {
+        Some(path) => read_text(path)?,
+        None => String::new(),
+    };
     let request = ReportRequest {
         shared: arguments.publish || arguments.event_out.is_some(),
-        assessment: arguments.assessment.as_deref().map(read_text).transpose()?.unwrap_or_default(),
+        assessment,
         label: arguments.label.clone(),
         draft: arguments.draft,
         ..arguments.scope.request()
     };
     let report: Report = once_counted(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
+
     if let Some(path) = &arguments.out {
         files::write_private(path, report.html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
     }
@@ -121,10 +129,14 @@ pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) 
         files::write_private(&inputs::list_of(path), report.inputs.to_string().as_bytes())?;
         files::write_private(path, &event(&report)?)?;
     }
-    let published = arguments.publish.then(|| share(client, arguments, &report)).transpose()?;
-    let printed = ReportOutput { report, published };
-    let done = output.finish(&printed, |printed| text(printed, arguments))?;
-    Ok(printed.published.as_ref().map_or(done, publish::exit_code))
+
+    let published = if arguments.publish { Some(share(client, arguments, &report)?) } else { None };
+    let result = ReportOutput { report, published };
+    let exit_code = output.finish(&result, |result| text(result, arguments))?;
+    match &result.published {
+        Some(response) => Ok(publish::exit_code(response)),
+        None => Ok(exit_code),
+    }
 }
 
 fn event(report: &Report) -> Result<Vec<u8>, CommandError> {
@@ -148,43 +160,84 @@ fn share(
     Ok(client.upload("/v1/publish", query, [inputs.into_bytes(), event(report)?].concat())?)
 }
 
+/// Formats the report's first page for a terminal, followed by the files that were written and the result of
+/// publishing.
 fn text(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArguments) -> String {
     let mut lines = vec![format!("{}  {}", report.title(), report.tlp)];
-    let mut part = |title: String, items: Vec<String>| {
-        let mut table = Table::new(4);
-        items.iter().for_each(|item| table.row(["-", item]));
-        lines.extend((!items.is_empty()).then(|| table.section(&title).trim_end().to_owned()));
-    };
-    let title = |name: &str, is_suggested: bool| format!("{name}{}", if is_suggested { " (automatic)" } else { "" });
-    let point = |point: &KeyPoint| match &point.comment {
-        Some(comment) => format!("{}: {}", point.text, comment.replace('\n', " ")),
-        None => point.text.clone(),
-    };
-    part(title("Key points", report.suggests_key_points), report.key_points.iter().map(point).collect());
-    let sectors = Vec::from_iter(report.affected.sectors.iter().map(|it| format!("{} ({})", it.name, it.evidence())));
-    let sectors = (!sectors.is_empty()).then(|| format!("Sectors named: {}.", sectors.join(", ")));
-    let constituents = report.affected.constituents.as_ref().map(ConstituentCount::sentences);
-    part("Who is affected".to_owned(), constituents.into_iter().chain(sectors).collect());
-    part(title("What to do", report.suggests_actions), report.actions.clone());
-    let absence = report.bursts.found.is_empty().then(|| report.bursts.absence());
-    part(
-        "In brief".to_owned(),
-        report.summary().into_iter().chain(absence).chain(report.notes.iter().cloned()).collect(),
-    );
-    if let Some(origin) = &report.label_origin {
-        let examples =
-            origin.parts.iter().flat_map(|part| &part.examples).map(|it| format!("{} ({})", it.title, it.uuid));
-        let offer = origin.left_out_by.as_ref().map(|ceiling| format!("To leave that out, add --max-tlp {ceiling}."));
-        let items = [format!("It comes from {}.", origin.described())].into_iter().chain(BTreeSet::from_iter(examples));
-        part(format!("Why it is {}", report.tlp), items.chain(offer).collect());
+
+    let key_points = Vec::from_iter(report.key_points.iter().map(format_key_point));
+    push_section(&mut lines, &report.key_points_heading(), &key_points);
+    push_section(&mut lines, "Who is affected", &describe_affected(&report.affected));
+    push_section(&mut lines, &report.actions_heading(), &report.actions);
+
+    let mut brief = report.summary();
+    if report.bursts.found.is_empty() {
+        brief.push(report.bursts.absence());
     }
+    brief.extend_from_slice(&report.notes);
+    push_section(&mut lines, "In brief", &brief);
+
+    if let Some(origin) = &report.label_origin {
+        push_section(&mut lines, &format!("Why it is {}", report.tlp), &explain_label(origin));
+    }
+
     lines.push(String::new());
-    let written = [&arguments.out, &arguments.event_out].into_iter().flatten();
-    lines.extend(written.map(|path| format!("wrote {}", path.display())));
+    for path in arguments.out.iter().chain(&arguments.event_out) {
+        lines.push(format!("wrote {}", path.display()));
+    }
     if arguments.out.is_none() && !report.shared {
         lines.push("for the whole report, add --out week.html or --json".to_owned());
     }
-    format!("{}\n{}", lines.join("\n"), published.as_ref().map(output::publish::text).unwrap_or_default())
+
+    let publication = published.as_ref().map(output::publish::text).unwrap_or_default();
+    format!("{}\n{publication}", lines.join("\n"))
+}
+
+/// Adds a bulleted list under `title`, unless it is empty.
+fn push_section(lines: &mut Vec<String>, title: &str, items: &[String]) {
+    if items.is_empty() {
+        return;
+    }
+
+    let mut table = Table::new(4);
+    for item in items {
+        table.row(["-", item]);
+    }
+    lines.push(table.section(title).trim_end().to_owned());
+}
+
+fn format_key_point(point: &KeyPoint) -> String {
+    match &point.comment {
+        Some(comment) => format!("{}: {}", point.text, comment.replace('\n', " ")),
+        None => point.text.clone(),
+    }
+}
+
+fn describe_affected(affected: &Affected) -> Vec<String> {
+    let mut items = Vec::new();
+    if let Some(constituents) = &affected.constituents {
+        items.push(constituents.to_sentences());
+    }
+
+    let sectors =
+        Vec::from_iter(affected.sectors.iter().map(|sector| format!("{} ({})", sector.name, sector.format_mentions())));
+    if !sectors.is_empty() {
+        items.push(format!("Sectors named: {}.", sectors.join(", ")));
+    }
+    items
+}
+
+/// Says which parts and objects give the report its label, and how to leave them out.
+fn explain_label(origin: &LabelOrigin) -> Vec<String> {
+    let mut items = vec![format!("It comes from {}.", origin.describe_parts())];
+
+    let examples = origin.parts.iter().flat_map(|part| &part.examples);
+    items.extend(BTreeSet::from_iter(examples.map(|object| format!("{} ({})", object.title, object.uuid))));
+
+    if let Some(ceiling) = &origin.left_out_by {
+        items.push(format!("To leave that out, add --max-tlp {ceiling}."));
+    }
+    items
 }
 
 fn listing(listing: &ReportObjectPage) -> String {

@@ -47,11 +47,11 @@ impl ReportScope {
 pub(super) fn once_counted<T: DeserializeOwned>(
     client: &ControlClient,
     route: &str,
-    order: &impl Serialize,
+    request: &impl Serialize,
 ) -> Result<T, CommandError> {
     let mut is_first = true;
     loop {
-        match client.post(route, order) {
+        match client.post(route, request) {
             Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Busy => {
                 if std::mem::take(&mut is_first) {
                     eprintln!("{}; waiting", refusal.error);

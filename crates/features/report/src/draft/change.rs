@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::content::{Draft, DraftTexts, EntryBasis, EntryChoice, EntryState};
+use super::content::{Draft, EntryBasis, EntryChoice, EntryState};
 use crate::request::{ASSESSMENT_BYTES_MAX, ReportRequest, plain_text, report_tlp};
 
 /// The longest comment, list of key points or list of actions: some two pages.
@@ -64,20 +64,30 @@ pub struct EntryChange {
 }
 
 impl TextChange {
+    /// Replaces the draft's texts. Fails if one is too long or TLP:RED, or if somebody else has changed them
+    /// meanwhile.
     pub(crate) fn apply(&self, draft: &mut Draft) -> Result<(), ServiceError> {
         let old = &draft.texts;
-        let text = |name: &str, new: &Option<String>, old: &String, limit: usize| {
-            new.as_deref().map_or_else(|| Ok(old.clone()), |new| checked(name, new, limit))
-        };
-        let mut texts = DraftTexts {
-            key_points: text("the list of key points", &self.key_points, &old.key_points, TEXT_BYTES_MAX)?,
-            actions: text("the list of actions", &self.actions, &old.actions, TEXT_BYTES_MAX)?,
-            assessment: text("the assessment", &self.assessment, &old.assessment, ASSESSMENT_BYTES_MAX)?,
-            label: self.label.as_deref().map_or(Ok(old.label), report_tlp)?,
-        };
+        let mut texts = old.clone();
+        if let Some(text) = &self.key_points {
+            texts.key_points = checked("the list of key points", text, TEXT_BYTES_MAX)?;
+        }
+        if let Some(text) = &self.actions {
+            texts.actions = checked("the list of actions", text, TEXT_BYTES_MAX)?;
+        }
+        if let Some(text) = &self.assessment {
+            texts.assessment = checked("the assessment", text, ASSESSMENT_BYTES_MAX)?;
+        }
+        if let Some(label) = &self.label {
+            texts.label = report_tlp(label)?;
+        }
+
+        // A label that is written in a text raises the label of all texts.
         for text in [&texts.key_points, &texts.actions, &texts.assessment] {
             texts.label = texts.label.max(stated_label(text)?);
         }
+
+        // Saving the same texts overwrites nothing, so an outdated revision does not matter then.
         if texts == *old {
             return Ok(());
         }
@@ -85,6 +95,7 @@ impl TextChange {
             return Err(ServiceError::usage("the draft's texts have changed since you read them")
                 .hint("read the draft again, and then repeat your change"));
         }
+
         draft.texts = texts;
         draft.revision += 1;
         Ok(())
@@ -114,32 +125,45 @@ impl EntryChange {
         self.state.is_none_or(|state| state == EntryState::Listed) && self.comment.as_deref().is_none_or(str::is_empty)
     }
 
-    /// `basis` is what the analyst sees of the entry, and `pins` are the pinned entries that the analyst sees, in order.
+    /// Pins, drops, moves or comments on an entry of the draft. Fails if the draft would grow beyond its limits.
+    ///
+    /// `basis` is what the analyst sees of the entry, and `pins` are the pinned entries that the analyst sees, in
+    /// order.
     pub(crate) fn apply(
         &self,
         draft: &mut Draft,
         basis: Option<&EntryBasis>,
         pins: &[String],
     ) -> Result<(), ServiceError> {
-        let known = draft.choices.iter().position(|choice| choice.entry == self.id);
-        let mut choice = known.map_or_else(|| EntryChoice::new(&self.id), |place| draft.choices.remove(place));
-        let mut place = known.filter(|_| choice.state == EntryState::Pinned);
+        // Take the earlier choice out of the list. A pin returns to its place, and anything else goes to the end.
+        let old_index = draft.choices.iter().position(|choice| choice.entry == self.id);
+        let mut choice = match old_index {
+            Some(index) => draft.choices.remove(index),
+            None => EntryChoice::new(&self.id),
+        };
+        let mut new_index = if choice.state == EntryState::Pinned { old_index } else { None };
+
         choice.state = self.state.unwrap_or(choice.state);
         if let Some(comment) = &self.comment {
             // Whoever later widens the draft's label may not see this comment, so it keeps the present one.
             choice.label = stated_label(comment)?.max(draft.texts.label);
             choice.comment = comment.clone();
         }
-        if let Some(basis) = basis.filter(|_| self.comment.is_some() || choice.comment.is_empty()) {
+
+        // An old comment may quote what its author saw, so it keeps that basis.
+        let keeps_old_comment = self.comment.is_none() && !choice.comment.is_empty();
+        if !keeps_old_comment && let Some(basis) = basis {
             choice.basis = basis.clone();
         }
+
         if let Some(position) = self.position {
-            let next = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1));
-            place = draft.choices.iter().position(|choice| Some(&choice.entry) == next);
+            let next_pin = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1));
+            new_index = draft.choices.iter().position(|choice| Some(&choice.entry) == next_pin);
         }
         if !choice.is_void() {
-            draft.choices.insert(place.unwrap_or(draft.choices.len()), choice);
+            draft.choices.insert(new_index.unwrap_or(draft.choices.len()), choice);
         }
+
         if draft.choices.len() > CHOICES_MAX || draft.pins().count() > PINS_MAX {
             let problem = format!("a draft holds {PINS_MAX} pins, and decisions about {CHOICES_MAX} entries");
             return Err(ServiceError::usage(problem).hint("reset some entries, or clear the draft"));

@@ -89,19 +89,21 @@ impl DraftStore {
         for choice in draft.choices.iter_mut().filter(|choice| !choice.comment.is_empty()) {
             let basis = &mut choice.basis;
             for object in &basis.objects.0 {
-                let kept = basis.inherited.entry(object.uuid.hyphenated()).or_default();
-                reader.inherit_markings(object, basis.tlp, kept)?;
+                let inherited = basis.inherited.entry(object.uuid.hyphenated()).or_default();
+                reader.inherit_markings(object, basis.tlp, inherited)?;
             }
         }
         Ok(())
     }
 
-    /// A comment goes with any object that it rests on, a pin with the last one. Returns whether a comment went.
+    /// Removes a comment if any object that it is based on is withdrawn or erased, and a pin or drop if all are
+    /// withdrawn. Returns whether a comment was removed.
     fn forget_withdrawn(&self, draft: &mut Draft) -> Result<bool, ServiceError> {
         let alive = Arc::new(());
         let principal = internal_principal("report", Client::new(ClientKind::Person));
         let reader = self.context.access.reader(principal, OUTPUT, Arc::downgrade(&alive));
         let now = self.context.hub.now();
+
         let mut has_lost_comment = false;
         for mut choice in std::mem::take(&mut draft.choices) {
             let objects = std::mem::take(&mut choice.basis.objects.0);
@@ -118,10 +120,13 @@ impl DraftStore {
             if choice.comment.is_empty() {
                 choice.basis.inherited.clear();
             }
-            if !choice.is_void() && (objects.is_empty() || !choice.basis.objects.0.is_empty()) {
+
+            let are_all_withdrawn = !objects.is_empty() && choice.basis.objects.0.is_empty();
+            if !choice.is_void() && !are_all_withdrawn {
                 draft.choices.push(choice);
             }
         }
+
         Ok(has_lost_comment)
     }
 }
@@ -136,6 +141,6 @@ fn status(reader: &Reader<'_>, object: &DerivationInput, now: UnixSeconds) -> Re
     }
 
     // A later version does not bring back one that was withdrawn.
-    let read = versions.iter().find(|it| Some(it.object.version) == object.version);
+    let read = versions.iter().find(|handle| Some(handle.object.version) == object.version);
     Ok(reader.status(read.unwrap_or(newest))?)
 }

@@ -76,18 +76,23 @@ pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
 
 async fn show(State(reports): Service, planner: Option<Planner>, viewer: Viewer, query: FormFields) -> PageResult {
     // Accept only these parameters, so that a crafted link cannot prefill a text.
-    let form = SCOPE.into_iter().fold(FormFields::default(), |form, it| form.with(it, query.text(it)));
+    let form = SCOPE.into_iter().fold(FormFields::default(), |form, name| form.with(name, query.text(name)));
     draw(&reports, planner.is_some(), &viewer, form).await
 }
 
-/// Every analyst may edit the draft, because that releases nothing. Only operators may clear it, which deletes everybody's work.
+/// Saves the form's changes to the draft, then downloads or shares the report if that button was pressed.
 async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, submitted: Form) -> PageResult {
     let mut form = submitted.fields;
     let can_release = planner.is_some();
+
+    // Every analyst may edit the draft, because that releases nothing. Only operators may share it, or clear it,
+    // which deletes everybody's work.
     let is_shared = form.has("action", "share");
     if is_shared || form.has("action", "clear") {
         viewer.require_operator()?;
     }
+
+    // Every button saves the texts first, so that nothing that was typed is lost.
     let change = editing::change(&mut form);
     if form.is_valid()
         && let Err(error) = reports.change_draft(viewer.account.principal(), &change).await
@@ -100,8 +105,9 @@ async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, 
     if !is_shared && !form.has("action", "download") {
         return Ok(Redirect::to(&address(&form, change.entry.as_ref())).into_response());
     }
+
     let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
-    let outcome = match reports.report(viewer.account.principal(), &request, COUNT_WAIT).await {
+    let plan_path = match reports.report(viewer.account.principal(), &request, COUNT_WAIT).await {
         Ok(report) if is_shared => share(planner.ok_or_else(PageError::not_found)?, &viewer, report).await?,
         Ok(report) => {
             let name = format!("situation-report-{}.html", report.last_day);
@@ -109,7 +115,9 @@ async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, 
         }
         Err(error) => Err(error),
     };
-    match outcome {
+
+    // Sharing continues on the page of its release plan. An error is shown on the form.
+    match plan_path {
         Ok(path) => return Ok(Redirect::to(&path).into_response()),
         Err(error) => form.refuse("", error)?,
     }
@@ -134,10 +142,12 @@ async fn share(planner: Planner, viewer: &Viewer, report: Report) -> Result<Resu
     viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
 }
 
+/// Renders the form, and the report for the period and audience that it selects.
 async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let mut shown = None;
     let request = editing::request(&mut form);
-    let is_refused = !form.is_valid();
+    let has_form_errors = !form.is_valid();
+
     match reports.composed(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
         Ok(ComposedReport { report, draft, .. }) => {
             form = editing::filled(form, &draft);
@@ -150,9 +160,12 @@ async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, 
                 sections: report.into_sections(),
             });
         }
-        Err(error) if error.kind == ErrorKind::Busy || is_refused => {}
+
+        // Show the page without a report while the hub is still counting, or if the form already has an error.
+        Err(error) if error.kind == ErrorKind::Busy || has_form_errors => {}
         Err(error) => form.refuse("", error)?,
     }
+
     let page = ReportPage {
         page: viewer.page(REPORT, "Situation report"),
         form,

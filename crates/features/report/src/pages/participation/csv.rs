@@ -12,16 +12,17 @@ const HEADER: &str = "country,hub,contributor,counted,tier,suggested_tier,object
     with_context,sighted,withdrawn,indicators,on_warning_lists,formats,sectors,labels,\
     releases_timed,release_median_s,release_p95_s,warnings_timed,warning_median_s,warning_p95_s,contributors,consumers";
 
-pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counted: &str) -> String {
+pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counted_at: &str) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}{HEADER}\r\n");
     for row in rows {
         let figures = &row.figures;
         let tiers = [row.tier, figures.suggested_tier()];
         let tiers = tiers.map(|tier| if row.contributor.is_none() { tier.to_string() } else { String::new() });
-        let names = [&row.country, &row.domain, row.contributor.as_deref().unwrap_or_default(), counted];
+        let names = [&row.country, &row.domain, row.contributor.as_deref().unwrap_or_default(), counted_at];
         let volume = [figures.objects, figures.values, figures.first_reported, figures.active_weeks() as u64];
         let quality = [figures.with_context, figures.sighted, figures.withdrawn, figures.indicators, figures.listed];
+
         let cells = (names.map(quote).into_iter().chain(tiers))
             .chain(volume.iter().chain(&quality).map(u64::to_string))
             .chain([list(&figures.formats), list(&figures.sectors), list(&figures.labels)])

@@ -47,13 +47,16 @@ struct ParticipationPage {
     types: [(&'static str, BarChartTable); 3],
 }
 
+/// Renders the participation page. Its figures are empty until the first count has finished.
 async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
-    let counted = activity.counted(viewer.account.principal()).await?;
-    let none = Participation::default();
-    let participation = counted.as_ref().map_or(&none, |counted| &counted.participation);
+    let snapshot = activity.counted(viewer.account.principal()).await?;
+    let empty = Participation::default();
+    let participation = snapshot.as_ref().map_or(&empty, |snapshot| &snapshot.participation);
+
     let (hubs, mut contributors) = rows(&viewer.context().hub, participation);
     let more_contributors = contributors.len().saturating_sub(CONTRIBUTORS_SHOWN_MAX);
     contributors.truncate(CONTRIBUTORS_SHOWN_MAX);
+
     let types = [
         ("By format", bars("Format", &hubs, |figures| &figures.formats, format_title)),
         ("By sector", bars("Sector", &hubs, |figures| &figures.sectors, text::label)),
@@ -61,7 +64,7 @@ async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> P
     ];
     render(&ParticipationPage {
         page: viewer.page(PARTICIPATION, "Participation"),
-        counted_at: counted.as_ref().map(|counted| counted.at.0),
+        counted_at: snapshot.as_ref().map(|snapshot| snapshot.at.0),
         is_estimated: participation.is_estimated,
         hubs,
         contributors,
@@ -71,12 +74,12 @@ async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> P
 }
 
 async fn download(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
-    let counted = activity.counted(viewer.account.principal()).await?.ok_or_else(|| {
+    let snapshot = activity.counted(viewer.account.principal()).await?.ok_or_else(|| {
         PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The participation metrics are still being counted.")
             .hint("Try again in a minute.")
     })?;
-    let (hubs, contributors) = rows(&viewer.context().hub, &counted.participation);
-    let table = csv::write(hubs.iter().chain(&contributors), &text::iso(counted.at));
+    let (hubs, contributors) = rows(&viewer.context().hub, &snapshot.participation);
+    let table = csv::write(hubs.iter().chain(&contributors), &text::iso(snapshot.at));
     Ok(file_response("participation.csv", CSV, table))
 }
 
@@ -91,10 +94,12 @@ fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<ParticipationRow>,
             tier: contribution_tier(&entry.roles),
             figures: figures.cloned().unwrap_or_default(),
         };
+
     let hubs = membership.roster.hubs().iter().map(|entry| row(entry, None, participation.hubs.get(&entry.id)));
     let contributors = participation.contributors.iter();
     let contributors = contributors
         .filter_map(|((id, name), figures)| Some(row(membership.roster.hub(id)?, Some(name), Some(figures))));
+
     let sorted = |mut rows: Vec<ParticipationRow>| {
         rows.sort_by_cached_key(|row| (text::country(&row.country), row.domain.clone(), row.contributor.clone()));
         rows

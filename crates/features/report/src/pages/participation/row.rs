@@ -14,12 +14,12 @@ pub(super) struct ParticipationRow {
 }
 
 impl ParticipationRow {
-    pub(super) fn trend(&self) -> Sparkline {
+    pub(super) fn weekly_sparkline(&self) -> Sparkline {
         Sparkline::new(&self.figures.weeks)
     }
 
     /// The rates for context, sightings, warning list hits and withdrawals, each as a percentage and as "3 of 40".
-    pub(super) fn quality(&self) -> [(String, String); 4] {
+    pub(super) fn format_quality_rates(&self) -> [(String, String); 4] {
         let ParticipationMetrics { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
         [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
             |(part, all)| match (part * 100 + all / 2).checked_div(all) {
@@ -30,7 +30,7 @@ impl ParticipationRow {
     }
 
     /// The median and 95th percentile of time to release and time to warning.
-    pub(super) fn speeds(&self) -> [(String, String); 2] {
+    pub(super) fn format_delays(&self) -> [(String, String); 2] {
         [self.figures.to_release, self.figures.to_warning].map(|speed| match speed {
             Some(speed) => (text::duration(speed.median), format!("95%: {}", text::duration(speed.p95))),
             None => ("–".to_owned(), String::new()),
