@@ -11,7 +11,7 @@ use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 
 use crate::control::{ResendRequest, ResumeRequest, TransferKeyResponse};
 use crate::export::ExportStatus;
-use crate::import::ImportStatus;
+use crate::import::{ImportStatus, MissingFiles, PartnerLogFork};
 use crate::service::{PartnerStatus, TransferStatus};
 
 /// Maximum entries per list in the text output. `--json` shows more.
@@ -62,34 +62,38 @@ pub enum TransferCommand {
     },
 }
 
-/// Runs `cresset transfer`.
+/// Runs `cresset transfer`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
         TransferCommand::Key { out } => {
-            let answer: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
-            files::write(out, answer.key.as_bytes())?;
-            output.finish(&answer, |answer| {
-                format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), answer.fingerprint)
+            let response: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
+            files::write(out, response.key.as_bytes())?;
+            output.finish(&response, |response| {
+                format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
             })
         }
+
         TransferCommand::Status => output.finish(&client.get::<TransferStatus>("/v1/transfers")?, status),
+
         TransferCommand::Resend { name, from } => {
             let request = ResendRequest { name: name.clone(), from: *from };
-            let answer: ExportStatus = client.post("/v1/transfers/resend", &request)?;
-            let name = clean(&answer.target.name);
-            output.finish(&answer, |_| {
+            let response: ExportStatus = client.post("/v1/transfers/resend", &request)?;
+            let name = clean(&response.target.name);
+            output.finish(&response, |_| {
                 format!("Resending to {name} the current state of all objects from file {from} onwards.")
             })
         }
+
         TransferCommand::Resume { partner, reason } => {
             let request = ResumeRequest { partner: partner.clone(), reason: reason.clone() };
-            let answer: ImportStatus = client.post("/v1/transfers/resume", &request)?;
-            output.finish(&answer, |_| format!("Resumed the import from {}.", clean(partner)))
+            let response: ImportStatus = client.post("/v1/transfers/resume", &request)?;
+            output.finish(&response, |_| format!("Resumed the import from {}.", clean(partner)))
         }
+
         TransferCommand::ImportRoster { partner, file } => {
             let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
-            let status: ImportStatus =
-                client.upload(&path, QueryStringBuilder::default(), files::read(file, ROSTER_CHAIN_BYTES_MAX)?)?;
+            let content = files::read(file, ROSTER_CHAIN_BYTES_MAX)?;
+            let status: ImportStatus = client.upload(&path, QueryStringBuilder::default(), content)?;
             output.finish(&status, |status| match &status.paused {
                 Some(reason) => format!("Imported. No objects are transferred: {}", clean(reason)),
                 None => format!("Imported. The hub that sends for {} is not suspended.", clean(partner)),
@@ -118,68 +122,101 @@ fn partners(partners: &[PartnerStatus]) -> String {
     table.render()
 }
 
+/// Formats the state of one incoming transfer, with its missing and rejected files, skipped objects and forks.
 fn incoming(import: &ImportStatus) -> String {
     let mut table = Table::new(2);
     let totals = import.totals;
-    let mut commands = String::new();
     table.row(["state", &target::target(&import.target)]);
     for (name, text) in target::problem_rows(import.target.error.as_ref()) {
         table.row([name, &text]);
     }
     table.row(["last file", &last_file(import.last_file, import.last_imported)]);
     table.row(["imported", &counts(totals.files, totals.objects, totals.withdrawals)]);
+
+    let mut commands = String::new();
     for missing in &import.missing {
-        let gap =
-            |(first, last): &(u64, u64)| if first == last { first.to_string() } else { format!("{first}-{last}") };
-        let mut gaps = Vec::from_iter(missing.gaps.iter().take(SHOWN_MAX).map(gap));
-        gaps.extend((missing.gaps.len() > SHOWN_MAX).then(|| format!("and more, {} in all", missing.files)));
-        table.row(["missing", &gaps.join(", ")]);
+        table.row(["missing", &format_gaps(missing)]);
         // Print the command outside the table, which would wrap it.
         commands += &format!("  Ask the operator of {} to run:\n    {}\n", clean(&missing.sender), missing.resend);
     }
+
     for file in import.waiting.iter().take(SHOWN_MAX) {
         table.row(["waits", &format!("{}: {}", file.file, file.cause)]);
     }
     for file in import.set_aside.iter().rev().take(SHOWN_MAX) {
         table.row(["set aside", &format!("{}: {}", file.file, file.cause)]);
     }
+
     if totals.skipped > 0 {
         table.row(["skipped", &format!("{} in all; the newest:", totals.skipped)]);
     }
     for object in import.skipped.iter().rev().take(SHOWN_MAX) {
         let (cause, hint) = object.cause_and_hint();
         table.row(["", &format!("{} in file {}: {cause}", object.uuid, object.file)]);
-        hint.iter().for_each(|hint| table.row(["", &format!("hint: {hint}")]));
+        if let Some(hint) = hint {
+            table.row(["", &format!("hint: {hint}")]);
+        }
     }
+
     for fork in &import.forks {
-        let end = fork.resumed.as_ref().map(|by| format!("; resumed by user {}: {}", by.user, by.reason));
-        let found = format!("{} at {}, within log size {}; see {}", fork.origin, time(fork.time), fork.size, fork.file);
-        table.row(["fork", &format!("{found}{}", end.unwrap_or_default())]);
+        table.row(["fork", &format_fork(fork)]);
     }
+
     format!("From {}: {}\n{}{commands}", clean(&import.target.name), clean(&import.directory), table.render())
 }
 
+/// Formats the numbers of missing files, as in `3, 7-9`.
+fn format_gaps(missing: &MissingFiles) -> String {
+    let mut gaps = Vec::new();
+    for (first, last) in missing.gaps.iter().take(SHOWN_MAX) {
+        gaps.push(if first == last { first.to_string() } else { format!("{first}-{last}") });
+    }
+    if missing.gaps.len() > SHOWN_MAX {
+        gaps.push(format!("and more, {} in all", missing.files));
+    }
+    gaps.join(", ")
+}
+
+fn format_fork(fork: &PartnerLogFork) -> String {
+    let mut text = format!("{} at {}, within log size {}; see {}", fork.origin, time(fork.time), fork.size, fork.file);
+    if let Some(decision) = &fork.resumed {
+        text += &format!("; resumed by user {}: {}", decision.user, decision.reason);
+    }
+    text
+}
+
+/// Formats the state of one outgoing transfer: what it may send, and what it has sent.
 fn outgoing(export: &ExportStatus) -> String {
     let mut table = Table::new(2);
     table.row(["state", &target::target(&export.target)]);
     for (name, text) in target::problem_rows(export.target.error.as_ref()) {
         table.row([name, &text]);
     }
-    let what = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));
-    table.row(["sends", &format!("{what}, as the account {}", export.account)]);
-    export.paused.iter().for_each(|why| table.row(["paused", why]));
+
+    let scope = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));
+    table.row(["sends", &format!("{scope}, as the account {}", export.account)]);
+    if let Some(reason) = &export.paused {
+        table.row(["paused", reason]);
+    }
+
     table.row(["last file", &last_file(export.last_file, export.last_written)]);
     table.row(["sent", &counts(export.files, export.sent, export.withdrawn)]);
-    export.resending_from.iter().for_each(|from| table.row(["resending", &format!("from file {from}")]));
+    if let Some(from) = export.resending_from {
+        table.row(["resending", &format!("from file {from}")]);
+    }
     if let Some(at) = export.restored {
         let caveat = "a receiver of release 0.3.0 may miss withdrawals of objects sent after the backup";
         table.row(["restored", &format!("{}; {caveat}", time(at))]);
     }
+
     format!("To {}: {}\n{}", clean(&export.target.name), clean(&export.directory), table.render())
 }
 
 fn last_file(number: Option<u64>, at: Option<u64>) -> String {
-    number.zip(at).map_or_else(|| "none yet".to_owned(), |(number, at)| format!("{number}, {}", time(at)))
+    match (number, at) {
+        (Some(number), Some(at)) => format!("{number}, {}", time(at)),
+        _ => "none yet".to_owned(),
+    }
 }
 
 fn counts(files: u64, objects: u64, withdrawals: u64) -> String {

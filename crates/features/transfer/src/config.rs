@@ -17,12 +17,12 @@ pub struct ImportConfig {
     /// Name or id of the sharing group that receives imported TLP:AMBER data. If unset, that data stays at this hub.
     pub amber_to: Option<String>,
     /// Seconds without a file after which operators are warned; 0 for never.
-    #[serde(default = "warn_after", deserialize_with = "cresset_hub::duration::deserialize")]
+    #[serde(default = "default_warn_after", deserialize_with = "cresset_hub::duration::deserialize")]
     pub warn_after: u64,
 }
 
 /// Three times the longest pause between a sender's files.
-const fn warn_after() -> u64 {
+const fn default_warn_after() -> u64 {
     1_800
 }
 
@@ -41,19 +41,20 @@ pub fn check_imports<'a>(
 ) -> Result<(), ImportConfigError> {
     let mut partners = Vec::new();
     let mut directories = Vec::from_iter(outgoing);
+
     for ImportConfig { partner, directory, .. } in imports {
-        let problems = [
-            (
-                !is_role(partner),
-                "`partner` must be the name in the roster: lower-case letters, digits and inner hyphens",
-            ),
-            (partners.contains(&partner), "another [[transfer_in]] has this partner"),
-            // Transfers that share a directory would reject each other's files.
-            (directories.contains(&directory), "another transfer uses its `directory`"),
-        ];
-        if let Some((_, problem)) = problems.into_iter().find(|(applies, _)| *applies) {
-            return Err(ImportConfigError { partner: partner.clone(), problem });
+        let invalid = |problem| Err(ImportConfigError { partner: partner.clone(), problem });
+        if !is_role(partner) {
+            return invalid("`partner` must be the name in the roster: lower-case letters, digits and inner hyphens");
         }
+        if partners.contains(&partner) {
+            return invalid("another [[transfer_in]] has this partner");
+        }
+        // Transfers that share a directory would reject each other's files.
+        if directories.contains(&directory) {
+            return invalid("another transfer uses its `directory`");
+        }
+
         partners.push(partner);
         directories.push(directory);
     }

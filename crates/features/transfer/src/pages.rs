@@ -30,7 +30,7 @@ async fn show(State(service): State<Arc<TransferService>>, viewer: Viewer) -> Pa
 }
 
 impl TransfersPage {
-    fn state(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
+    fn state_badge(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
         match (&target.error, target.failing_since, target.last_success) {
             (Some(_), Some(_), _) => (StatusTone::Bad, "Failing"),
             (Some(_), None, _) => (StatusTone::Warn, "Needs attention"),

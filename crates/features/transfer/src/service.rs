@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_federation::{Partner, Partners, ReceiverKey};
+use cresset_federation::{Partners, ReceiverKey};
 use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -83,21 +83,27 @@ impl TransferService {
         let chain = self.log.membership.chain();
         let now = self.log.now();
         let roster = chain.effective();
-        let partners = Partners::of_chain(&chain).unwrap_or_default();
-        let partner = |partner: &Partner| PartnerStatus {
-            name: partner.name.clone(),
-            consortium: partner.consortium.to_string(),
-            link: partner.link.word().to_owned(),
-            hub: roster
-                .hub(&partner.hub)
-                .map_or_else(|| partner.hub.to_string(), |hub| format!("{} {}", hub.country, hub.domain)),
-            agreement: HEXLOWER.encode(&partner.agreement),
-            ceiling: partner.ceiling.label().to_owned(),
-            until: partner.until.0,
-            in_force: partner.is_in_force(now),
-        };
+
+        let mut partners = Vec::new();
+        for partner in Partners::of_chain(&chain).unwrap_or_default().all() {
+            let hub = match roster.hub(&partner.hub) {
+                Some(hub) => format!("{} {}", hub.country, hub.domain),
+                None => partner.hub.to_string(),
+            };
+            partners.push(PartnerStatus {
+                name: partner.name.clone(),
+                consortium: partner.consortium.to_string(),
+                link: partner.link.word().to_owned(),
+                hub,
+                agreement: HEXLOWER.encode(&partner.agreement),
+                ceiling: partner.ceiling.label().to_owned(),
+                until: partner.until.0,
+                in_force: partner.is_in_force(now),
+            });
+        }
+
         TransferStatus {
-            partners: partners.all().iter().map(partner).collect(),
+            partners,
             incoming: self.imports.iter().map(|job| job.status()).collect(),
             outgoing: self.exports.status(),
         }

@@ -72,39 +72,45 @@ enum AddObjectOutcome {
 impl ExportCollector<'_, '_> {
     /// Processes pending work, most urgent first. `sweeps` requests a full scan, unless one is running.
     pub(super) fn gather(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
-        let mut at = self.positions(sweeps)?;
+        let mut positions = self.positions(sweeps)?;
         let access = self.access;
-        let removals = access.resume_feed(&at.removals, REMOVALS_PAGE)?.removals();
-        let mut is_complete = self.follow(removals, &mut at.removals)?
-            && self.follow(access.resume_feed(&at.changes, PAGE)?, &mut at.changes)?
+        let removals = access.resume_feed(&positions.removals, REMOVALS_PAGE)?.removals();
+        let mut is_complete = self.follow(removals, &mut positions.removals)?
+            && self.follow(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
             && self.resend()?
             && self.examine_due()?;
-        if let Some(cursor) = at.sweep.as_mut().filter(|_| is_complete) {
+
+        if is_complete && let Some(cursor) = &mut positions.sweep {
             is_complete = self.follow(access.resume_feed(cursor, PAGE)?, cursor)?;
             if is_complete {
-                (at.sweep, at.swept) = (None, self.now);
+                positions.sweep = None;
+                positions.swept = self.now;
             }
         }
-        self.ledger.state.positions = Some(at);
+
+        self.ledger.state.positions = Some(positions);
         Ok(CollectedFile { is_complete, ..self.gathered })
     }
 
     /// Where to continue in the change feed. A new transfer starts at the end, and finds older objects by a lower-priority scan.
     fn positions(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
-        let mut at = match self.ledger.state.positions.clone() {
-            Some(at) => at,
+        let mut positions = match self.ledger.state.positions.clone() {
+            Some(positions) => positions,
             None => {
                 let head = self.access.encode_cursor(self.access.feed_head()?)?;
                 FeedPositions { changes: head.clone(), removals: head, ..FeedPositions::default() }
             }
         };
-        let every = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
-        let is_due = at.sweep.is_none() && (sweeps || self.now.0.abs_diff(at.swept.0) >= every);
+
+        let interval = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
+        let is_due = positions.sweep.is_none() && (sweeps || self.now.0.abs_diff(positions.swept.0) >= interval);
         let basis = sha256(&[&self.reader.basis()?, &self.membership.roster.digest().0]);
-        if is_due || basis != at.basis {
-            (at.sweep, at.swept, at.basis) = (Some(String::new()), self.now, basis);
+        if is_due || basis != positions.basis {
+            positions.sweep = Some(String::new());
+            positions.swept = self.now;
+            positions.basis = basis;
         }
-        Ok(at)
+        Ok(positions)
     }
 
     /// Advances a position in the feed, page by page. Returns whether it reached the end.
@@ -153,47 +159,72 @@ impl ExportCollector<'_, '_> {
         Ok(true)
     }
 
-    /// Adds an object's pending withdrawals and permitted content to the file. Returns `false` if some must wait for the next.
+    /// Adds an object's pending withdrawals and permitted content to the file. Returns `false` if some of that must
+    /// wait for the next file.
     fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.entry(uuid)?;
-        let number = self.number();
+        let file_number = self.number();
+
+        // After a restore, the receiver may hold a version that the ledger has no record of.
         let mut delivered = old.delivered.clone();
         if let Some(lost) = self.ledger.state.lost
             && let Some(version) = self.reader.possibly_delivered(uuid, &delivered, lost.published_until())?
         {
             delivered.add(version);
         }
+
         let examined = self.reader.examine(uuid, &delivered)?;
-        let found =
-            examined.withdrawals.iter().map(|&(version, class)| SentWithdrawal::new(version, class, number, self.now));
-        let found = Vec::from_iter(found);
+        let mut withdrawals = Vec::new();
+        for &(version, class) in &examined.withdrawals {
+            withdrawals.push(SentWithdrawal::new(version, class, file_number, self.now));
+        }
+
         // The receiver applies a file's withdrawals before its objects, so a file can carry only one state per object.
-        if old.file == Some(number) {
-            let lacks = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
-            return Ok(found.iter().all(|withdrawal| old.knows(withdrawal)) && !lacks);
+        if old.file == Some(file_number) {
+            let has_new_content = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
+            let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.knows(withdrawal));
+            return Ok(!has_new_content && !has_new_withdrawal);
         }
+
         let mut entry = ExportEntry { delivered, due: examined.again_at, ..old.clone() };
-        let mut resends = self.ledger.state.resends.iter();
-        if let Some(&lost) = resends.find(|it| old.file.is_some_and(|file| (it.first..=it.last).contains(&file))) {
-            (entry.file, entry.is_lost) = (None, true);
-            for withdrawal in old.withdrawals.iter().filter(|withdrawal| withdrawal.file >= lost.first) {
-                self.withdraw(uuid, &mut entry, SentWithdrawal { file: number, is_overtaken: false, ..*withdrawal })?;
-            }
-        }
-        for withdrawal in found {
+        self.resend_if_lost(uuid, &old, &mut entry)?;
+        for withdrawal in withdrawals {
             if !entry.knows(&withdrawal) {
                 self.withdraw(uuid, &mut entry, withdrawal)?;
             }
         }
-        let mut has_room = true;
-        if let Some(offer) = examined.offer.filter(|offer| entry.lacks(&offer.disclosure)) {
-            has_room = self.offer(uuid, &mut entry, offer)?;
-        }
+
+        let has_room = match examined.offer {
+            Some(offer) if entry.lacks(&offer.disclosure) => self.offer(uuid, &mut entry, offer)?,
+            _ => true,
+        };
         self.ledger.replace(uuid, &old, &entry);
         Ok(has_room)
     }
 
-    /// Tries to add the receiver's view of an object to the file. Returns `false` if the file is full.
+    /// If the object's last file is being resent, marks its content as lost and repeats the withdrawals of the lost files.
+    fn resend_if_lost(
+        &mut self,
+        uuid: &ObjectUuid,
+        old: &ExportEntry,
+        entry: &mut ExportEntry,
+    ) -> Result<(), ServiceError> {
+        let Some(last_file) = old.file else { return Ok(()) };
+        let resends = &self.ledger.state.resends;
+        let Some(&lost) = resends.iter().find(|files| (files.first..=files.last).contains(&last_file)) else {
+            return Ok(());
+        };
+
+        entry.file = None;
+        entry.is_lost = true;
+        for withdrawal in old.withdrawals.iter().filter(|withdrawal| withdrawal.file >= lost.first) {
+            self.withdraw(uuid, entry, SentWithdrawal { file: self.number(), is_overtaken: false, ..*withdrawal })?;
+        }
+        Ok(())
+    }
+
+    /// Tries to add the receiver's view of an object to the file, and records the outcome in its ledger `entry`.
+    /// Returns `false` if the file is full.
     fn offer(
         &mut self,
         uuid: &ObjectUuid,
@@ -201,21 +232,27 @@ impl ExportCollector<'_, '_> {
         offer: TransferOffer,
     ) -> Result<bool, ServiceError> {
         if self.is_paused {
+            // A due time of zero has the object examined again at the first opportunity.
             entry.due = Some(UnixSeconds(0));
             return Ok(true);
         }
+
+        let receiver_version = entry.delivered.live.as_ref().map(|live| live.version);
+        let receiver_has_older = receiver_version.is_some_and(|version| version < offer.disclosure.version);
         let outcome = if self.membership.admits_from(&offer.handle.origin) {
             self.add(&offer)?
-        } else if entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version) {
+        } else if receiver_has_older {
             AddObjectOutcome::Withheld
         } else {
             // The receiver would reject objects of this origin hub. If a roster reinstates it, a full scan finds the object again.
             return Ok(true);
         };
+
         match outcome {
             AddObjectOutcome::Sent => entry.deliver(offer.disclosure, self.number()),
             AddObjectOutcome::NotYet => {
-                entry.due = entry.due.into_iter().chain([self.reader.retry_at(&offer.handle)]).min()
+                let retry_at = self.reader.retry_at(&offer.handle);
+                entry.due = Some(entry.due.unwrap_or(retry_at).min(retry_at));
             }
             AddObjectOutcome::NoRoom => {
                 entry.due = Some(UnixSeconds(0));
@@ -223,8 +260,8 @@ impl ExportCollector<'_, '_> {
             }
             // Withdraw the receiver's outdated copy, since it cannot be replaced.
             AddObjectOutcome::Withheld => {
-                if let Some(version) = entry.delivered.live.as_ref().map(|live| live.version) {
-                    let class = if version < offer.disclosure.version { Class::SourceProtection } else { Class::Error };
+                if let Some(version) = receiver_version {
+                    let class = if receiver_has_older { Class::SourceProtection } else { Class::Error };
                     self.withdraw(uuid, entry, SentWithdrawal::new(version, class, self.number(), self.now))?;
                 }
             }
@@ -232,19 +269,25 @@ impl ExportCollector<'_, '_> {
         Ok(true)
     }
 
+    /// Opens the receiver's view of an object and adds it to the file, with the proof that its origin has logged
+    /// it.
     fn add(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
         let VerifiableView { share, mut payload, publication, .. } = match self.reader.open(offer)? {
             OpenOfferOutcome::View(view) => *view,
             OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
             OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
         };
-        let mut origin = None;
+
+        // The proof needs a signed checkpoint that covers the origin's record, and there may be none yet.
+        let mut origin_proof = None;
         if let Some(published) = publication {
-            origin = self.checkpoints.cover(published.log, published.index, published.opening)?;
-            if origin.is_none() {
+            origin_proof = self.checkpoints.cover(published.log, published.index, published.opening)?;
+            if origin_proof.is_none() {
                 return Ok(AddObjectOutcome::NotYet);
             }
         }
+
+        // An older receiver cannot derive salts from a seed, so each one is written out.
         if !self.allows_seed_trees {
             payload = match with_explicit_salts(payload, &share) {
                 Ok(explicit) => explicit.into_owned(),
@@ -254,8 +297,10 @@ impl ExportCollector<'_, '_> {
                 }
             };
         }
-        let bytes = payload.len() + origin.as_ref().map_or(0, |it| it.opening.share.len()) + OBJECT_OVERHEAD_BYTES;
-        match self.gathered.draft.add_object(share, payload, origin) {
+
+        let record_bytes = origin_proof.as_ref().map_or(0, |proof| proof.opening.share.len());
+        let bytes = payload.len() + record_bytes + OBJECT_OVERHEAD_BYTES;
+        match self.gathered.draft.add_object(share, payload, origin_proof) {
             Ok(()) => {
                 self.gathered.objects += 1;
                 self.gathered.bytes += bytes as u64;

@@ -70,8 +70,9 @@ impl ExportConfig {
         if let Some((_, problem)) = problems.into_iter().find(|(applies, _)| *applies) {
             return Err(Problem::new(problem));
         }
+
         let key = self.key()?;
-        match earlier.iter().find(|other| other.key().is_ok_and(|theirs| theirs.receiver == key.receiver)) {
+        match earlier.iter().find(|other| other.key().is_ok_and(|other_key| other_key.receiver == key.receiver)) {
             None => Ok(key),
             Some(other) => Err(Problem::hinted(
                 format!("its `key_file` is for the same receiving hub as transfer `{}`", other.name),

@@ -83,6 +83,7 @@ impl ExportEntry {
             known.is_overtaken |= known.version >= view.version;
         }
         self.delivered.add(view);
-        (self.file, self.is_lost) = (Some(file), false);
+        self.file = Some(file);
+        self.is_lost = false;
     }
 }

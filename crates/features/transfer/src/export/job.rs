@@ -127,6 +127,7 @@ impl ExportJob {
         let key = self.config.check(&self.earlier).map_err(|problem| ServiceError::of(ErrorKind::Invalid, &problem))?;
         let mut memory = self.memory.lock();
         let mut ledger = ExportLedger::open(&self.context.storage, &key.receiver)?;
+
         let last = ledger.state.number;
         if !(1..=last).contains(&from) {
             let files =
@@ -134,6 +135,7 @@ impl ExportJob {
             return Err(ServiceError::usage(format!("transfer `{}` has no file {from}: {files}", self.config.name))
                 .hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
         }
+
         ledger.state.resend(from);
         ledger.commit()?;
         memory.refused = None;
@@ -149,6 +151,7 @@ impl ExportJob {
         let open = || ExportLedger::open(&self.context.storage, &key.receiver);
         let mut ledger = open()?;
         let outcome = self.advance(&mut memory, &key, &mut ledger, permit);
+
         let mut state = ledger.state;
         let mut backlog = 0;
         if outcome != Ok(StepProgress::Idle) {
@@ -161,6 +164,8 @@ impl ExportJob {
         outcome
     }
 
+    /// Collects the pending objects and withdrawals, and writes at most one file. `permit` is held while objects
+    /// are read.
     fn advance<P>(
         &self,
         memory: &mut TransientExportState,
@@ -170,77 +175,125 @@ impl ExportJob {
     ) -> Result<StepProgress, ConnectorFailure> {
         let log = &*self.log;
         let access = &*self.context.access;
-        // Order matters: if a new roster reinstates a hub in between, that hub's objects must not be sent before the roster is.
+
+        // Read the membership before the roster chain. If a new roster reinstates a hub in between, that hub's objects
+        // must not be sent before the roster is.
         let membership = log.membership.snapshot();
-        let members = partner_members(&self.context.storage, key.receiver.consortium)?;
-        let receiver_suspension = members.suspension(&key.receiver.hub, log.now());
-        let chain = log.membership.chain();
-        let accounts = self.context.accounts.snapshot();
-        let parties = PermissionInputs {
-            config: &self.config,
-            receiver: &key.receiver,
-            log,
-            chain: &chain,
-            accounts: &accounts,
-            receiver_suspension,
-        };
-        let terms = parties.terms(&mut ledger.state)?;
-        self.show_terms(&terms, memory);
+        let (chain, permissions) = self.load_permissions(key, &mut ledger.state)?;
+        self.show_terms(&permissions, memory);
+
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
         directory.check()?;
-        // Until the start-up check passes, the log may still be being recovered from other hubs.
-        let writer = log.writer.status();
-        if !writer.gate_open {
+        if !self.is_log_ready(memory)? {
             return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
         }
-        if writer.signed.is_some_and(|head| head.size < memory.unsigned) {
-            return Err(Problem::hinted("this hub is not signing its log now", "`cresset status` shows why").into());
-        }
+
+        // A restore may have rolled the ledger back, and a file number must never be used twice.
         if !memory.is_recovered {
             memory.is_recovered = recovery::advance(ledger, log, &directory)?;
             return Ok(StepProgress::More);
         }
+
+        // Read as the transfer's account, within the limits that the roster sets for this receiver.
         let request = Arc::new(());
         let mut checkpoints = CoveringCheckpoints::new(log);
         let now = log.now();
         let target = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All);
-        let reader = access.reader(terms.principal, target, Arc::downgrade(&request)).across(terms.boundary);
+        let reader =
+            access.reader(permissions.principal, target, Arc::downgrade(&request)).across(permissions.boundary);
+
         let mut gathered = CollectedFile::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
-        let batch = ExportCollector {
+        let collector = ExportCollector {
             access,
             membership: &membership,
             reader: &reader,
             ledger,
             checkpoints: &mut checkpoints,
-            is_paused: terms.paused.is_some(),
+            is_paused: permissions.paused.is_some(),
             allows_seed_trees: self.config.allows_seed_trees(),
             now,
             started: Instant::now(),
             gathered,
         };
-        let mut gathered = batch.gather(!memory.has_swept)?;
+        let gathered = collector.gather(!memory.has_swept)?;
         drop(permit);
-        memory.notices.refresh(log, &self.context.withdrawals, ledger)?;
-        if let Some(refused) = &gathered.refused {
-            memory.refused = Some(Problem::hinted(refused, "the object's owner can publish it in smaller parts"));
-        }
+
         let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
-        let is_silent = ledger.state.written.is_none_or(|(_, at)| now.0.abs_diff(at.0) >= HEARTBEAT_S);
-        let has_rosters = ledger.state.rosters != Some(rosters);
-        let has_news = has_rosters || memory.notices.are_unsent || !gathered.draft.is_empty();
-        if is_silent || has_news || gathered.fills.is_some() {
-            // Repeat the notices whenever the rosters are repeated, for a receiver that may have missed files.
-            memory.notices.add_to(&mut gathered.draft, has_rosters);
-            ledger.state.rosters = Some(rosters);
-            let file =
-                OutgoingFile { key, link: terms.link, chain: &chain, directory: &directory, checkpoints, gathered };
-            self.write(file, ledger, memory)?;
-            memory.notices.are_unsent = false;
-        }
+        let file =
+            OutgoingFile { key, link: permissions.link, chain: &chain, directory: &directory, checkpoints, gathered };
+        self.write_if_needed(file, rosters, now, ledger, memory)?;
         ledger.commit()?;
         memory.has_swept = true;
         Ok(progress)
+    }
+
+    /// Returns the current roster chain, and what may be sent to the receiver under it.
+    fn load_permissions(
+        &self,
+        key: &ReceiverKey,
+        state: &mut ExportState,
+    ) -> Result<(RosterChain, ExportPermissions), ConnectorFailure> {
+        let members = partner_members(&self.context.storage, key.receiver.consortium)?;
+        let receiver_suspension = members.suspension(&key.receiver.hub, self.log.now());
+        let chain = self.log.membership.chain();
+        let accounts = self.context.accounts.snapshot();
+
+        let inputs = PermissionInputs {
+            config: &self.config,
+            receiver: &key.receiver,
+            log: &self.log,
+            chain: &chain,
+            accounts: &accounts,
+            receiver_suspension,
+        };
+        let permissions = inputs.terms(state)?;
+        Ok((chain, permissions))
+    }
+
+    /// Whether the log has passed its start-up check. Fails while the records of an earlier attempt are unsigned.
+    fn is_log_ready(&self, memory: &TransientExportState) -> Result<bool, Problem> {
+        // Until the start-up check passes, the log may still be being recovered from other hubs.
+        let writer = self.log.writer.status();
+        if !writer.gate_open {
+            return Ok(false);
+        }
+
+        if writer.signed.is_some_and(|head| head.size < memory.unsigned) {
+            return Err(Problem::hinted("this hub is not signing its log now", "`cresset status` shows why"));
+        }
+        Ok(true)
+    }
+
+    /// Writes `file` if it has anything new, completes a resend, or is due as a heartbeat. `rosters` describes what the
+    /// receiver will have of the roster chain afterwards.
+    fn write_if_needed(
+        &self,
+        mut file: OutgoingFile<'_>,
+        rosters: SentRosters,
+        now: UnixSeconds,
+        ledger: &mut ExportLedger,
+        memory: &mut TransientExportState,
+    ) -> Result<(), ConnectorFailure> {
+        memory.notices.refresh(&self.log, &self.context.withdrawals, ledger)?;
+        if let Some(refused) = &file.gathered.refused {
+            memory.refused = Some(Problem::hinted(refused, "the object's owner can publish it in smaller parts"));
+        }
+
+        let is_heartbeat_due = ledger.state.written.is_none_or(|(_, time)| now.0.abs_diff(time.0) >= HEARTBEAT_S);
+        let has_rosters = ledger.state.rosters != Some(rosters);
+        let has_news = has_rosters || memory.notices.are_unsent || !file.gathered.draft.is_empty();
+        let completes_resend = file.gathered.fills.is_some();
+        if !is_heartbeat_due && !has_news && !completes_resend {
+            return Ok(());
+        }
+
+        // Repeat the notices whenever the rosters are repeated, for a receiver that may have missed files.
+        memory.notices.add_to(&mut file.gathered.draft, has_rosters);
+        ledger.state.rosters = Some(rosters);
+        self.write(file, ledger, memory)?;
+        memory.notices.are_unsent = false;
+        Ok(())
     }
 
     /// Writes one file. The ledger is first committed as if the file had been written and lost. After any failure, the number is
@@ -255,42 +308,49 @@ impl ExportJob {
         let CollectedFile { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
         let number = ledger.state.number + 1;
         let time = self.log.now();
+
         draft.repeat_withdrawals(ledger.repeats(time)?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.close(&header).map_err(Problem::new)?;
-        // Padding adds less than an eighth.
-        let room = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
-        let partial = directory.reserve(number, room).map_err(|error| directory.problem(&error))?;
 
-        (ledger.state.number, ledger.state.accounted) = (number, number);
-        let mut written = ledger.state.clone();
+        // Reserve the disk space before the number is used. Padding adds less than an eighth.
+        let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
+        let partial = directory.reserve(number, reserved_bytes).map_err(|error| directory.problem(&error))?;
+
+        // Commit the state for a lost file, and keep the state for success aside.
+        ledger.state.number = number;
+        ledger.state.accounted = number;
+        let mut on_success = ledger.state.clone();
         ledger.state.resend(number);
         ledger.commit()?;
 
+        // The file contains proofs that it was logged, so its records come first.
         let records = checkpoints.log(closed.records()).inspect_err(|_| {
             memory.unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
         })?;
-        self.encrypt(&closed, &records, &checkpoints, &written, &partial).map_err(|error| match error {
+        self.encrypt(&closed, &records, &checkpoints, &on_success, &partial).map_err(|error| match error {
             DraftError::Write(error) => directory.problem(&error),
             error => Problem::new(error),
         })?;
-        if let Some(reason) = self.log.may_release().err().filter(|_| objects > 0) {
+
+        // An emergency stop may have come meanwhile. It holds back objects, but not withdrawals.
+        if let Err(reason) = self.log.may_release()
+            && objects > 0
+        {
             return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
         }
         let length = partial.finish().map_err(|error| directory.problem(&error))?;
 
-        written.resends.retain(|files| Some(*files) != fills);
-        written.written = Some((number, time));
-        written.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
+        on_success.resends.retain(|files| Some(*files) != fills);
+        on_success.written = Some((number, time));
+        on_success.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
         for (log, stored) in checkpoints.heads() {
             if *log == self.log.id || closed.origin_logs().contains(log) {
-                written.add_checkpoint(*log, stored.head.size);
+                on_success.add_checkpoint(*log, stored.head.size);
             }
         }
-        let totals = &mut written.totals;
-        (totals.files, totals.bytes) = (totals.files + 1, totals.bytes + length);
-        (totals.sent, totals.withdrawn) = (totals.sent + objects as u64, totals.withdrawn + withdrawals as u64);
-        ledger.state = written;
+        on_success.totals.add_file(length, objects, withdrawals);
+        ledger.state = on_success;
         Ok(())
     }
 
@@ -315,14 +375,15 @@ impl ExportJob {
         closed.write(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
     }
 
-    fn show_terms(&self, terms: &ExportPermissions, memory: &TransientExportState) {
-        self.handle.set_problem(terms.problem.clone().or_else(|| memory.refused.clone()));
+    fn show_terms(&self, permissions: &ExportPermissions, memory: &TransientExportState) {
+        self.handle.set_problem(permissions.problem.clone().or_else(|| memory.refused.clone()));
         let mut status = self.status.lock();
         let configured = || self.config.partner.clone().unwrap_or_else(|| self.config.name.clone());
-        status.partner =
-            (terms.link == PartnerLinkKind::Bridge).then(|| terms.partner.clone().unwrap_or_else(configured));
-        status.ceiling = terms.boundary.ceiling().filter(|_| terms.paused.is_none()).map(|tlp| tlp.to_string());
-        status.paused.clone_from(&terms.paused);
+        status.partner = (permissions.link == PartnerLinkKind::Bridge)
+            .then(|| permissions.partner.clone().unwrap_or_else(configured));
+        let ceiling = if permissions.paused.is_none() { permissions.boundary.ceiling() } else { None };
+        status.ceiling = ceiling.map(|tlp| tlp.to_string());
+        status.paused.clone_from(&permissions.paused);
     }
 
     fn show(&self, state: &ExportState) {
@@ -332,8 +393,12 @@ impl ExportJob {
         status.last_written = state.written.map(|(_, time)| time.0);
         status.restored = state.lost.map(|lost| lost.until.0);
         status.resending_from = state.resends.first().map(|files| files.first);
-        (status.objects, status.files, status.bytes) = (totals.objects, totals.files, totals.bytes);
-        (status.sent, status.withdrawn) = (totals.sent, totals.withdrawn);
+
+        status.objects = totals.objects;
+        status.files = totals.files;
+        status.bytes = totals.bytes;
+        status.sent = totals.sent;
+        status.withdrawn = totals.withdrawn;
     }
 }
 
@@ -346,9 +411,12 @@ fn add_rosters(
 ) -> Result<SentRosters, DraftError> {
     let count = chain.iter().count() as u64;
     let newest = chain.current().version();
+
+    // Once the interval has passed, proceed as if nothing had been sent.
     let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
-    let every = (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400);
-    let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < every);
+    let interval = (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400);
+    let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < interval);
+
     // Include the newest sent version, because a conflicting roster has the same version number.
     let new =
         chain.iter().filter(|roster| sent.is_none_or(|sent| sent.count != count && roster.version() >= sent.newest));

@@ -134,6 +134,15 @@ pub(super) struct ExportTotals {
     pub(super) withdrawn: u64,
 }
 
+impl ExportTotals {
+    pub(super) fn add_file(&mut self, bytes: u64, objects: usize, withdrawals: usize) {
+        self.files += 1;
+        self.bytes += bytes;
+        self.sent += objects as u64;
+        self.withdrawn += withdrawals as u64;
+    }
+}
+
 impl ExportState {
     /// Schedules a resend of all files from `first` onwards.
     pub(super) fn resend(&mut self, mut first: u64) {
@@ -196,6 +205,7 @@ impl ExportLedger {
         if old == new {
             return;
         }
+
         let before = index_rows(uuid, old);
         let mut after = index_rows(uuid, new);
         for name in before.into_keys() {
@@ -205,6 +215,7 @@ impl ExportLedger {
         }
         self.changes.extend(after.into_iter().map(|(name, value)| (name, Some(value))));
         self.changes.insert(format!("{OBJECT}{uuid}"), (*new != ExportEntry::default()).then(|| codec::encode(new)));
+
         let objects = &mut self.state.totals.objects;
         let live = |entry: &ExportEntry| entry.delivered.live.is_some();
         *objects = (*objects + u64::from(live(new))).saturating_sub(u64::from(live(old)));
@@ -232,18 +243,22 @@ impl ExportLedger {
 
     /// Returns the earlier withdrawals to repeat in the next file, and deletes expired ones as it finds them.
     pub(super) fn repeats(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
+        // The newest withdrawals are in every file. Reading one row more shows whether there are older ones.
         let mut rows = self.rows.range(REPEATED, "", REPEATS + 1)?;
         if rows.len() > REPEATS
-            && let Some((rest, _)) = rows.pop()
+            && let Some((first_older, _)) = rows.pop()
         {
-            let mut older =
-                self.rows.range(REPEATED, self.state.repeat_from.as_str().max(rest.as_str()), REPEATS + 1)?;
+            // Older ones take turns: continue where the last file stopped, and start again after the oldest.
+            let start = self.state.repeat_from.as_str().max(first_older.as_str());
+            let mut older = self.rows.range(REPEATED, start, REPEATS + 1)?;
             let next = if older.len() > REPEATS { older.pop() } else { None };
             self.state.repeat_from = next.map(|(name, _)| name).unwrap_or_default();
             rows.append(&mut older);
         }
+
         let mut repeats = Vec::new();
         for (name, value) in rows {
+            // The row's name holds the complement of the time, so that the newest sort first.
             let has_expired = parse(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
             let name = format!("{REPEATED}{name}");
             if has_expired {

@@ -26,6 +26,8 @@ pub(super) struct TransferNotices {
 }
 
 impl TransferNotices {
+    /// Derives this hub's suspensions and the blind withdrawals again, and marks them as unsent if they have
+    /// changed.
     pub(super) fn refresh(
         &mut self,
         log: &LocalLog,
@@ -35,13 +37,17 @@ impl TransferNotices {
         let is_about_this_hub = |statement: &&SignedSuspension| {
             codec::decode::<SuspensionBody>(&statement.body, STATEMENT_BYTES_MAX).is_ok_and(|body| body.hub == log.me)
         };
-        let suspensions =
-            Vec::from_iter(log.membership.snapshot().suspensions.iter().filter(is_about_this_hub).cloned());
+        let membership = log.membership.snapshot();
+        let suspensions = Vec::from_iter(membership.suspensions.iter().filter(is_about_this_hub).cloned());
         self.are_unsent |= suspensions != self.suspensions;
         self.suspensions = suspensions;
 
+        // Blind withdrawals name objects only by digest. They are needed if a restore has lost the record of what
+        // was sent.
         let revision = Some(withdrawals.revision());
-        if let Some(lost) = ledger.state.lost.filter(|_| revision != self.revision) {
+        if let Some(lost) = ledger.state.lost
+            && revision != self.revision
+        {
             let since = UnixSeconds(lost.from.0.saturating_sub(WITHDRAWAL_DELAY_S));
             let blind = withdrawals.blind_withdrawals(since, lost.published_until(), |copy| {
                 Ok(ledger.entry(&copy.uuid)?.delivered.includes(copy.version))

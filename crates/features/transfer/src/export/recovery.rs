@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 
 use super::directory::ExportDirectory;
 use super::entry::SentWithdrawal;
-use super::ledger::{ExportLedger, UnrecordedPeriod};
+use super::ledger::{ExportLedger, ExportState, UnrecordedPeriod};
 
 const PAGE: usize = 4_096;
 
@@ -26,35 +26,51 @@ pub(super) fn advance(
     local: &LocalLog,
     directory: &ExportDirectory<'_>,
 ) -> Result<bool, StoreError> {
-    let snapshot = local.membership.snapshot();
-    let own = snapshot.roster.hub(&local.me).into_iter().flat_map(|hub| &hub.logs);
-    let generations = Vec::from_iter(own.map(|log| log.id));
-    let first = (generations.first().copied().unwrap_or(local.id), LeafIndex(0));
-    let (log, from) = ledger.state.logged.unwrap_or(first);
-    let read = match read_page(ledger, local, &directory.receiver, &log, from) {
-        Err(StoreError::UnknownLog { .. }) => 0,
-        read => read?,
+    // This hub may have had several logs. They are replayed in the roster's order.
+    let membership = local.membership.snapshot();
+    let own_logs = match membership.roster.hub(&local.me) {
+        Some(hub) => Vec::from_iter(hub.logs.iter().map(|log| log.id)),
+        None => Vec::new(),
     };
-    let next = generations.iter().skip_while(|id| **id != log).nth(1).copied().unwrap_or(local.id);
-    let is_end = read < PAGE;
-    let state = &mut ledger.state;
-    let is_done = is_end && log == local.id;
-    state.logged = Some(if is_end && !is_done { (next, LeafIndex(0)) } else { (log, LeafIndex(from.0 + read as u64)) });
+    let first_log = own_logs.first().copied().unwrap_or(local.id);
+
+    let (log, from) = ledger.state.logged.unwrap_or((first_log, LeafIndex(0)));
+    let leaves_read = match read_page(ledger, local, &directory.receiver, &log, from) {
+        Err(StoreError::UnknownLog { .. }) => 0,
+        result => result?,
+    };
+
+    let is_end_of_log = leaves_read < PAGE;
+    let is_done = is_end_of_log && log == local.id;
+    ledger.state.logged = if is_end_of_log && !is_done {
+        let next_log = own_logs.iter().skip_while(|id| **id != log).nth(1).copied().unwrap_or(local.id);
+        Some((next_log, LeafIndex(0)))
+    } else {
+        Some((log, LeafIndex(from.0 + leaves_read as u64)))
+    };
+
     if is_done {
-        // A hub without peers cannot recover its log, but the files may still be in the directory.
-        while directory.has(state.number + 1) {
-            state.number += 1;
-        }
-        if state.accounted < state.number {
-            state.resend(state.accounted + 1);
-            let from = state.lost.map(|lost| lost.from).or(state.written.map(|(_, time)| time));
-            state.lost = Some(UnrecordedPeriod { from: from.unwrap_or_default(), until: local.now() });
-        }
-        directory.discard(state.accounted);
-        state.accounted = state.number;
+        resend_unrecorded_files(&mut ledger.state, local, directory);
     }
     ledger.commit()?;
     Ok(is_done)
+}
+
+/// Schedules a resend of any files that were written after the ledger's backup, and records that period as lost.
+fn resend_unrecorded_files(state: &mut ExportState, local: &LocalLog, directory: &ExportDirectory<'_>) {
+    // A hub without peers cannot recover its log, but the files may still be in the directory.
+    while directory.has(state.number + 1) {
+        state.number += 1;
+    }
+
+    if state.accounted < state.number {
+        state.resend(state.accounted + 1);
+        let from = state.lost.map(|lost| lost.from).or(state.written.map(|(_, time)| time));
+        state.lost = Some(UnrecordedPeriod { from: from.unwrap_or_default(), until: local.now() });
+    }
+
+    directory.discard(state.accounted);
+    state.accounted = state.number;
 }
 
 /// Replays one page of log leaves into the ledger, and returns how many were read.
@@ -68,24 +84,38 @@ fn read_page(
     let logs = local.logs();
     let entries = logs.entries(log, from.0..from.0 + PAGE as u64)?;
     let openings = BTreeMap::from_iter(logs.openings(log, from, entries.len())?);
-    let leaves = (from.0..).map(LeafIndex).zip(&entries);
-    for (index, _) in leaves.filter(|(_, entry)| entry.leaf.kind == LeafKind::Private) {
+
+    for (index, entry) in (from.0..).map(LeafIndex).zip(&entries) {
+        if entry.leaf.kind != LeafKind::Private {
+            continue;
+        }
         let Some(opening) = openings.get(&index) else {
+            // A private leaf whose content is lost may have been a file, so skip one file number.
             ledger.state.number += 1;
             continue;
         };
-        let is_forgotten = |share: &TransferShare| share.receiver == *receiver && share.number > ledger.state.accounted;
-        let Some(share) = transfer_share(opening).filter(is_forgotten) else { continue };
+
+        // Replay only this receiver's files that the ledger does not know.
+        let Some(share) = transfer_share(opening) else { continue };
+        if share.receiver != *receiver || share.number <= ledger.state.accounted {
+            continue;
+        }
         ledger.state.number = ledger.state.number.max(share.number);
-        let audit = logs.audit_part(log, index)?.and_then(|part| TransferAudit::open(&part.audit, &share).ok());
-        audit.iter().flat_map(|audit| &audit.items).try_for_each(|item| replay(ledger, &share, item))?;
+
+        // The record's audit part lists the file's objects and withdrawals.
+        let Some(part) = logs.audit_part(log, index)? else { continue };
+        let Ok(audit) = TransferAudit::open(&part.audit, &share) else { continue };
+        for item in &audit.items {
+            replay(ledger, &share, item)?;
+        }
     }
+
     Ok(entries.len())
 }
 
 fn transfer_share(opening: &Opening) -> Option<TransferShare> {
     let is_transfer = RecordKind::of_share(&opening.share) == Some(RecordKind::Transfer);
-    is_transfer.then(|| TransferShare::decode(&opening.share).ok()).flatten()
+    if is_transfer { TransferShare::decode(&opening.share).ok() } else { None }
 }
 
 fn replay(ledger: &mut ExportLedger, share: &TransferShare, item: &TransferItem) -> Result<(), StoreError> {
@@ -97,8 +127,8 @@ fn replay(ledger: &mut ExportLedger, share: &TransferShare, item: &TransferItem)
     let mut new = old.clone();
     match item {
         TransferItem::Object(object) => new.deliver(TransferDisclosure::unknown(object.version), share.number),
-        TransferItem::Withdrawal(it) => {
-            new.withdraw(SentWithdrawal::new(it.version, it.class.0, share.number, share.time))
+        TransferItem::Withdrawal(sent) => {
+            new.withdraw(SentWithdrawal::new(sent.version, sent.class.0, share.number, share.time))
         }
     }
     ledger.replace(&uuid, &old, &new);

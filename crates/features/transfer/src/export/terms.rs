@@ -42,6 +42,8 @@ impl PermissionInputs<'_> {
         let roster = self.chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
         let link = PartnerLinkKind::of(hub);
+
+        // The stored boundary changes only while the roster's entry is valid.
         let (partner, roster_problem) = match self.partner(link, state) {
             Ok(partner) => {
                 let ceiling = partner.as_ref().map_or(link.ceiling_max(), |partner| partner.ceiling);
@@ -54,24 +56,38 @@ impl PermissionInputs<'_> {
             }
             Err(problem) => (None, Some(problem)),
         };
-        let boundary = state.boundary.ok_or_else(|| roster_problem.clone().unwrap_or_default())?;
+        let Some(boundary) = state.boundary else {
+            return Err(roster_problem.unwrap_or_default());
+        };
+
         let (principal, account_problem) = self.principal(state)?;
         let problem = roster_problem.or(account_problem);
-        let ended = partner.as_ref().filter(|partner| !partner.is_in_force(self.log.now()));
-        let reasons = [
-            self.log.may_release().err().map(|halt| halt.to_string()),
-            problem.as_ref().map(|problem| problem.message.clone()),
-            ended.map(|partner| format!("the agreement ended at {}", time(partner.until.0))),
-            self.receiver_suspension.map(str::to_owned),
-        ];
+        let paused = self.find_pause_reason(partner.as_ref(), problem.as_ref());
+
+        // Without an enabled account nothing may cross, so all that was sent gets withdrawn.
         Ok(ExportPermissions {
             boundary: if principal.is_some() { boundary } else { TransferBoundary::Closed },
             principal: principal.unwrap_or_else(nobody),
             link,
             partner: partner.map(|partner| partner.name),
-            paused: reasons.into_iter().flatten().next(),
+            paused,
             problem,
         })
+    }
+
+    /// Returns the most important reason why only withdrawals may be sent, if there is any.
+    fn find_pause_reason(&self, partner: Option<&Partner>, problem: Option<&Problem>) -> Option<String> {
+        let ended = partner.filter(|partner| !partner.is_in_force(self.log.now()));
+        if let Err(halt) = self.log.may_release() {
+            return Some(halt.to_string());
+        }
+        if let Some(problem) = problem {
+            return Some(problem.message.clone());
+        }
+        if let Some(partner) = ended {
+            return Some(format!("the agreement ended at {}", time(partner.until.0)));
+        }
+        self.receiver_suspension.map(str::to_owned)
     }
 
     /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
@@ -80,13 +96,16 @@ impl PermissionInputs<'_> {
         if self.receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
+
         let hint = "the officers list partners with `cresset-pki roster next --partner`; check `partner`";
         let invalid = |error| Problem::hinted(error, hint);
         let partners = Partners::of_chain(self.chain).map_err(invalid)?;
+
         let is_needed = link == PartnerLinkKind::Bridge || matches!(state.boundary, Some(TransferBoundary::Bridge(_)));
         let listed = partners.of_consortium(&self.receiver.consortium).map(|partner| &partner.name);
         let name = self.config.partner.as_ref().or(is_needed.then_some(&self.config.name)).or(listed);
         let Some(name) = name else { return Ok(None) };
+
         let partner = Partners::entry_for(self.chain, name, &self.log.me).map_err(invalid)?;
         if partner.consortium != self.receiver.consortium {
             let message =
@@ -102,8 +121,11 @@ impl PermissionInputs<'_> {
         let mut pin = pinned.unwrap_or_default();
         let problem = pin.resolve(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
         let Some(id) = pin.id else { return Err(problem.unwrap_or_default()) };
-        let account = AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|it| it.is_enabled());
+
+        let account =
+            AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|account| account.is_enabled());
         state.account = Some((pin.setting, id));
+
         let disabled = || {
             let message =
                 format!("the account `{}` is disabled, so all objects sent for it are withdrawn", self.config.account);

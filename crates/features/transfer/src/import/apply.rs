@@ -17,7 +17,7 @@ use super::blind;
 use super::entry::ImportAgreement;
 use super::history::{FilePosition, ObjectImportHistory};
 use super::numbers::FileNumbering;
-use super::state::{ImportChanges, PartnerImportState, PartnerStore, history_name, push_newest};
+use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, history_name, push_newest};
 use super::status::{SkippedObject, split_hint};
 
 const CHUNK: usize = 1_024;
@@ -39,53 +39,76 @@ impl Importer<'_> {
         let number = file.number;
         let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
         sender.domain.clone_from(&file.sender.domain);
-        if let Some(first) = sender.left_out_from.take_if(|_| !self.entry.is_replaced) {
+
+        // A hub that serves this partner again needs the files whose objects it has left out meanwhile.
+        if !self.entry.is_replaced
+            && let Some(first) = sender.left_out_from.take()
+        {
             sender.numbering.reopen(first);
         }
+
         let is_needed = sender.numbering.admit(number, file.time.0);
-        if is_needed && self.entry.is_replaced && !file.objects.is_empty() {
-            // Withdraw the outdated copies, because the new versions may have stricter markings.
-            let changed = file.objects.drain(..).map(|object| object.share);
-            file.withdrawals.extend(changed.map(|share| Withdrawal::new(share.uuid, share.version, Class::Error)));
-            sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
-        }
         let mut changes = ImportChanges::default();
         if is_needed {
-            let place = FilePosition { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
-            changes.publications = blind::resolve(self.rows, &mut file, place)?;
-            changes.histories = self.drop_overtaken(&mut file, place, &sender.numbering)?;
+            if self.entry.is_replaced && !file.objects.is_empty() {
+                convert_objects_to_withdrawals(&mut file, sender);
+            }
+
+            // Files can arrive out of order, and an older one must not undo a newer one.
+            let position =
+                FilePosition { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
+            changes.publications = blind::resolve(self.rows, &mut file, position)?;
+            changes.histories = self.drop_overtaken(&mut file, position, &sender.numbering)?;
         }
-        let known = self.rows.members()?;
-        let mut members = known.clone();
-        if let Err(error) = members.update(&file.chain, &file.suspensions, self.hub.now()) {
-            tracing::warn!(partner = self.entry.partner.name, %error, "cannot update the suspensions of a partner's hubs");
-        }
-        if members != known {
-            self.rows.set_members(&members)?;
-        }
+
+        // Even a duplicate can bring rosters and suspensions. A new file is stored as missing until its items are
+        // applied, so that a crash leaves a gap for a resend to fill.
+        self.update_members(&file)?;
         changes.chain = file.chain_changed.then_some(&file.chain);
         changes.heads = Some(&file.heads);
         self.rows.write(&state, changes)?;
-        if !is_needed {
-            return Ok(());
+
+        if is_needed { self.apply_items(file, state) } else { Ok(()) }
+    }
+
+    /// Stores which of the partner's hubs are excluded, according to the file's rosters and suspensions.
+    fn update_members(&self, file: &Transfer) -> Result<(), ServiceError> {
+        let stored = self.rows.members()?;
+        let mut members = stored.clone();
+        if let Err(error) = members.update(&file.chain, &file.suspensions, self.hub.now()) {
+            tracing::warn!(partner = self.entry.partner.name, %error, "cannot update the suspensions of a partner's hubs");
         }
 
-        // Officers can lift these restrictions, so leave the file marked as missing to prompt a resend.
+        if members != stored {
+            self.rows.set_members(&members)?;
+        }
+        Ok(())
+    }
+
+    /// Applies a file's withdrawals, publishes its objects, and then marks the file as imported.
+    fn apply_items(&self, mut file: Transfer, mut state: PartnerImportState) -> Result<(), ServiceError> {
+        // Officers can renew an agreement or a roster. A file with objects that are barred until then stays marked as
+        // missing, to prompt a resend.
         let is_temporary = |barred| matches!(barred, TransferDenial::Ended | TransferDenial::RosterExpired);
         let is_complete = !file.objects.iter().any(|object| object.barred.is_some_and(is_temporary));
-        let done = self.withdraw(&file.withdrawals, &mut state).and_then(|()| self.publish(&mut file, &mut state));
-        if done.is_err() {
+
+        let result = self.withdraw(&file.withdrawals, &mut state).and_then(|()| self.publish(&mut file, &mut state));
+        if result.is_err() {
             // Save the counters, because a retry would skip the completed work without counting it.
-            return self.rows.write(&state, ImportChanges::default()).and(done);
+            self.rows.write(&state, ImportChanges::default())?;
+            return result;
         }
 
+        let number = file.number;
         let numbering = &mut state.senders.entry(file.sender.hub.to_string()).or_default().numbering;
         if is_complete {
             numbering.fill(number..=number);
         }
         if let Some(fills) = file.fills {
+            // This file completes a resend, which replaces earlier files.
             numbering.fill(fills.first..=fills.last.min(number.saturating_sub(1)));
         }
+
         state.totals.files += 1;
         state.last_imported = Some(self.hub.now().0);
         self.rows.write(&state, ImportChanges::default())
@@ -95,25 +118,33 @@ impl Importer<'_> {
     fn drop_overtaken(
         &self,
         file: &mut Transfer,
-        place: FilePosition,
+        position: FilePosition,
         numbering: &FileNumbering,
     ) -> Result<BTreeMap<ObjectUuid, ObjectImportHistory>, ServiceError> {
         let mut changed = BTreeMap::new();
+
+        // A withdrawal is dropped if it changes nothing, and narrowed if a later file has sent a version again.
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
-            let _ahead = self.rows.values.prefetch(withdrawals.iter().map(|one| history_name(&one.uuid)));
+            let _prefetch = self.rows.values.prefetch(withdrawals.iter().map(|item| history_name(&item.uuid)));
             for withdrawal in withdrawals {
-                let add = |history: &mut ObjectImportHistory| history.add_withdrawal(place, withdrawal, numbering);
-                let last = self.change(&mut changed, withdrawal.uuid, add)?;
-                file.withdrawals.extend(last.map(|version| Withdrawal { version, ..*withdrawal }));
+                let record =
+                    |history: &mut ObjectImportHistory| history.add_withdrawal(position, withdrawal, numbering);
+                if let Some(version) = self.change(&mut changed, withdrawal.uuid, record)? {
+                    file.withdrawals.push(Withdrawal { version, ..*withdrawal });
+                }
             }
         }
-        let _ahead = self.rows.values.prefetch(file.objects.iter().map(|object| history_name(&object.share.uuid)));
+
+        // An object is dropped if a later file has replaced or withdrawn it.
+        let _prefetch = self.rows.values.prefetch(file.objects.iter().map(|object| history_name(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
-            let add = |history: &mut ObjectImportHistory| history.add_view(place, object.share.version).then_some(());
-            if self.change(&mut changed, object.share.uuid, add)?.is_some() {
+            let record =
+                |history: &mut ObjectImportHistory| history.add_view(position, object.share.version).then_some(());
+            if self.change(&mut changed, object.share.uuid, record)?.is_some() {
                 file.objects.push(object);
             }
         }
+
         Ok(changed)
     }
 
@@ -129,7 +160,9 @@ impl Importer<'_> {
         }
         let mut history = self.rows.history(&uuid)?;
         let result = change(&mut history);
-        changed.extend(result.is_some().then_some((uuid, history)));
+        if result.is_some() {
+            changed.insert(uuid, history);
+        }
         Ok(result)
     }
 
@@ -145,6 +178,8 @@ impl Importer<'_> {
         outcome
     }
 
+    /// Publishes a file's objects at this hub, and counts them in `state`. Fails, so that the file is retried, if
+    /// the sender is suspended or an object cannot be imported yet.
     fn publish(&self, file: &mut Transfer, state: &mut PartnerImportState) -> Result<(), ServiceError> {
         let objects = std::mem::take(&mut file.objects);
         if objects.is_empty() {
@@ -154,38 +189,51 @@ impl Importer<'_> {
             return Err(ServiceError::not_yet(suspension)
                 .hint("the file's objects are imported when the suspension ends; delete the file to prevent that"));
         }
-        let amber_to = self.amber_to.map(|setting| self.group(setting)).transpose()?;
+
+        let amber_to = match self.amber_to {
+            Some(setting) => Some(self.group(setting)?),
+            None => None,
+        };
+
+        // Other hubs need the partner's rosters to verify where the objects come from.
         if objects.iter().any(|object| object.barred.is_none()) {
             self.imports.announce(&file.chain)?;
         }
+
         let source =
             ImportSource { partner: &self.entry.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
         let mut skipped = Vec::new();
-        let mut later = None;
+        let mut retry_cause = None;
         for (uuid, outcome) in uuids.into_iter().zip(self.imports.import(&source, objects)?) {
             match outcome {
                 ImportOutcome::Published | ImportOutcome::StaysHere => state.totals.objects += 1,
                 ImportOutcome::Unchanged | ImportOutcome::Older => {}
                 ImportOutcome::OtherOwner => skipped.push((uuid, "this UUID has another owner here".to_owned())),
                 ImportOutcome::Refused(cause) | ImportOutcome::Suppressed(cause) => skipped.push((uuid, cause)),
-                ImportOutcome::RetryLater(cause) => later = Some(cause),
+                ImportOutcome::RetryLater(cause) => retry_cause = Some(cause),
             }
         }
-        if let Some(cause) = later {
+
+        // Return before the skipped objects are recorded, because the retry would record them again.
+        if let Some(cause) = retry_cause {
             return Err(match split_hint(&cause) {
                 (message, Some(hint)) => ServiceError::not_yet(message).hint(hint),
                 (message, None) => ServiceError::not_yet(message),
             });
         }
         for (uuid, cause) in skipped {
-            let partner = self.entry.partner.name.as_str();
-            let uuid = uuid.hyphenated();
-            tracing::warn!(partner, file = file.number, uuid, cause, "skipped an object in a transfer file");
-            state.totals.skipped += 1;
-            push_newest(&mut state.skipped, SkippedObject { uuid, file: file.number, cause }, SKIPPED_MAX);
+            self.record_skipped(state, SkippedObject { uuid: uuid.hyphenated(), file: file.number, cause });
         }
         Ok(())
+    }
+
+    fn record_skipped(&self, state: &mut PartnerImportState, object: SkippedObject) {
+        let partner = self.entry.partner.name.as_str();
+        let SkippedObject { uuid, file, cause } = &object;
+        tracing::warn!(partner, file, uuid, cause, "skipped an object in a transfer file");
+        state.totals.skipped += 1;
+        push_newest(&mut state.skipped, object, SKIPPED_MAX);
     }
 
     fn group(&self, setting: &str) -> Result<GroupId, ServiceError> {
@@ -198,4 +246,12 @@ impl Importer<'_> {
                 .hint("set `amber_to` in [[transfer_in]] to the name or id of one of this hub's groups, and reload the hub")),
         }
     }
+}
+
+/// For a replaced hub, which imports no objects: withdraws its copies, as the new versions may have stricter markings.
+fn convert_objects_to_withdrawals(file: &mut Transfer, sender: &mut SenderState) {
+    for object in file.objects.drain(..) {
+        file.withdrawals.push(Withdrawal::new(object.share.uuid, object.share.version, Class::Error));
+    }
+    sender.left_out_from = Some(sender.left_out_from.unwrap_or(file.number).min(file.number));
 }

@@ -13,35 +13,44 @@ const CHUNK: usize = 1_024;
 /// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows
 /// to store.
 pub(super) fn resolve(
-    rows: &PartnerStore,
+    store: &PartnerStore,
     file: &mut Transfer,
-    place: FilePosition,
+    position: FilePosition,
 ) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
+
     for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
-        let _ahead = rows.values.prefetch(withdrawals.iter().map(|blind| publication_name(&blind.publication)));
+        let _prefetch = store.values.prefetch(withdrawals.iter().map(|blind| publication_name(&blind.publication)));
         for blind in withdrawals {
-            match rows.publication(&blind.publication)? {
-                Some(PublicationState::Arrived(at, uuid, version))
-                    if !rows.history(&uuid)?.was_sent_after(at, version) =>
+            match store.publication(&blind.publication)? {
+                // The digest is known, so this becomes an ordinary withdrawal, unless the version was sent again.
+                Some(PublicationState::Arrived(other_file, uuid, version))
+                    if !store.history(&uuid)?.was_sent_after(other_file, version) =>
                 {
                     file.withdrawals.push(Withdrawal { uuid, version, class: blind.class });
                 }
                 Some(_) => {}
-                None => drop(changed.insert(blind.publication, PublicationState::Withdrawn(place))),
+                // Remember the withdrawal, in case the object's file arrives late.
+                None => {
+                    changed.insert(blind.publication, PublicationState::Withdrawn(position));
+                }
             }
         }
     }
-    let _ahead = rows.values.prefetch(file.objects.iter().map(|object| publication_name(&object.publication())));
+
+    // Keep each object and record its digest, unless a later file has already withdrawn or delivered it.
+    let _prefetch = store.values.prefetch(file.objects.iter().map(|object| publication_name(&object.publication())));
     for object in std::mem::take(&mut file.objects) {
         let digest = object.publication();
-        match rows.publication(&digest)? {
-            Some(PublicationState::Withdrawn(at) | PublicationState::Arrived(at, ..)) if at.is_after(&place) => {}
+        match store.publication(&digest)? {
+            Some(PublicationState::Withdrawn(other_file) | PublicationState::Arrived(other_file, ..))
+                if other_file.is_after(&position) => {}
             _ => {
-                changed.insert(digest, PublicationState::Arrived(place, object.share.uuid, object.share.version));
+                changed.insert(digest, PublicationState::Arrived(position, object.share.uuid, object.share.version));
                 file.objects.push(object);
             }
         }
     }
+
     Ok(changed)
 }

@@ -44,6 +44,15 @@ struct WaitingFile {
     problem: Option<Problem>,
 }
 
+impl WaitingFile {
+    /// Starts the wait again if the file was written to, or the clock was set back.
+    fn restart_if_changed(&mut self, stamp: FileChangeStamp, now: u64) {
+        if self.stamp != stamp || self.since > now {
+            *self = Self { stamp, since: now, due: now + 1, problem: None };
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct IncomingFiles {
     /// The first files to read now. Names sort by number.
@@ -58,17 +67,22 @@ impl ImportDirectory {
         Self { path, waiting: BTreeMap::new() }
     }
 
-    /// Lists the files, and deletes rejected files for which `is_kept` is false.
+    /// Lists the transfer files that are due to be read, and deletes the rejected files for which `is_kept` is
+    /// false.
     pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<IncomingFiles> {
         let mut listing = IncomingFiles::default();
-        let mut before = std::mem::take(&mut self.waiting);
+
+        // Rebuild the list of waiting files, so that those that have disappeared are forgotten.
+        let mut previously_waiting = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
+            let Ok(name) = entry.file_name().into_string() else { continue };
             // `metadata` does not follow symlinks, and fails if the file has disappeared.
-            let (Ok(name), Ok(file)) = (entry.file_name().into_string(), entry.metadata()) else { continue };
-            if !file.is_file() {
+            let Ok(metadata) = entry.metadata() else { continue };
+            if !metadata.is_file() {
                 continue;
             }
+
             if name.strip_suffix(SET_ASIDE).is_some_and(is_file_name) {
                 if is_kept(&name) {
                     listing.set_aside.insert(name);
@@ -77,21 +91,24 @@ impl ImportDirectory {
                 }
             } else if is_file_name(&name) {
                 listing.files += 1;
-                let stamp = FileChangeStamp::of(&file);
+                let stamp = FileChangeStamp::of(&metadata);
                 let mut is_due = true;
-                if let Some(mut waiting) = before.remove(&name) {
-                    if waiting.stamp != stamp || waiting.since > now {
-                        waiting = WaitingFile { stamp, since: now, due: now + 1, problem: None };
-                    }
+                if let Some(mut waiting) = previously_waiting.remove(&name) {
+                    waiting.restart_if_changed(stamp, now);
                     is_due = waiting.due <= now;
                     self.waiting.insert(name.clone(), waiting);
                 }
-                listing.due.extend(is_due.then_some((name, stamp)));
+
+                // Names sort by number, so a full batch keeps the oldest files.
+                if is_due {
+                    listing.due.insert(name, stamp);
+                }
                 if listing.due.len() > BATCH {
                     listing.due.pop_last();
                 }
             }
         }
+
         Ok(listing)
     }
 
@@ -129,6 +146,8 @@ impl ImportDirectory {
             None if self.waiting.len() < WAITING_MAX => now,
             None => return false,
         };
+
+        // Pausing for as long as the file has waited doubles the pause each time.
         let waited = now.saturating_sub(since);
         let left = max_wait.checked_sub(waited).filter(|left| *left > 0);
         let due = now + waited.clamp(1, PAUSE_MAX_S).min(left.unwrap_or(PAUSE_MAX_S));

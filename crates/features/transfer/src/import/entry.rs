@@ -17,6 +17,8 @@ pub(super) struct ImportAgreement {
 }
 
 impl ImportAgreement {
+    /// Finds the roster's entry for partner `name`. Fails unless it names this hub, or a hub that has replaced this
+    /// one.
     pub(super) fn find(
         chain: &RosterChain,
         name: &str,
@@ -27,20 +29,21 @@ impl ImportAgreement {
             Ok(partner) => return Ok(Self { partner, is_replaced: false }),
             Err(error) => error,
         };
+
+        // If the roster names another hub, this one counts as replaced only if it has imported files before.
         let partners = Partners::of_chain(chain).unwrap_or_default();
-        match partners.named(name).filter(|_| matches!(error, PartnersError::OtherHub { .. })) {
-            // The roster names another hub for this partner. This hub counts as replaced only if it has imported files before.
-            Some(listed) if !PartnerStore::new(storage, listed.consortium).state()?.senders.is_empty() => {
-                let partner = Partner { hub: me, ..listed.clone() };
-                partner.check(chain.effective().body()).map_err(|error| {
-                    ServiceError::usage(error)
-                        .hint("a replaced hub accepts withdrawals only while it is active and keeps its role")
-                })?;
-                Ok(Self { partner, is_replaced: true })
-            }
-            _ => {
-                Err(ServiceError::usage(error).hint("officers list a partner with `cresset-pki roster next --partner`"))
-            }
+        if matches!(error, PartnersError::OtherHub { .. })
+            && let Some(listed) = partners.named(name)
+            && !PartnerStore::new(storage, listed.consortium).state()?.senders.is_empty()
+        {
+            let partner = Partner { hub: me, ..listed.clone() };
+            partner.check(chain.effective().body()).map_err(|error| {
+                ServiceError::usage(error)
+                    .hint("a replaced hub accepts withdrawals only while it is active and keeps its role")
+            })?;
+            return Ok(Self { partner, is_replaced: true });
         }
+
+        Err(ServiceError::usage(error).hint("officers list a partner with `cresset-pki roster next --partner`"))
     }
 }

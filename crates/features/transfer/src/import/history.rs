@@ -62,16 +62,16 @@ pub(super) struct ObjectImportHistory {
 
 impl ObjectImportHistory {
     /// Whether a later file had the same version again.
-    pub(super) fn was_sent_after(&self, place: FilePosition, version: ObjectVersion) -> bool {
-        self.view.is_some_and(|(at, newest)| newest == version && at.is_after(&place))
+    pub(super) fn was_sent_after(&self, position: FilePosition, version: ObjectVersion) -> bool {
+        self.view.is_some_and(|(at, newest)| newest == version && at.is_after(&position))
     }
 
     /// Records that a file contains this version. Returns `false` if a later file has already replaced or withdrawn it.
-    pub(super) fn add_view(&mut self, place: FilePosition, version: ObjectVersion) -> bool {
-        let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&place) && version <= *last);
-        let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&place));
+    pub(super) fn add_view(&mut self, position: FilePosition, version: ObjectVersion) -> bool {
+        let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&position) && version <= *last);
+        let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&position));
         if is_newest {
-            self.view = Some((place, version));
+            self.view = Some((position, version));
         }
         is_newest
     }
@@ -79,28 +79,37 @@ impl ObjectImportHistory {
     /// Records a withdrawal and returns the highest version to withdraw now. `None` if nothing changes, as for most repeats.
     pub(super) fn add_withdrawal(
         &mut self,
-        place: FilePosition,
+        position: FilePosition,
         withdrawal: &Withdrawal,
         numbering: &FileNumbering,
     ) -> Option<ObjectVersion> {
-        let Withdrawal { version: last, class, .. } = *withdrawal;
-        let covered = self.view.filter(|(_, version)| *version <= last);
-        let is_done = self.withdrawals.iter().any(|(at, version, code)| {
-            let was_sent_again = covered.is_some_and(|(view, _)| !at.is_after(&view));
-            (*version, *code) == (last, class) && !was_sent_again && at.is_complete_until(&place, numbering)
+        let Withdrawal { version: mut highest, class, .. } = *withdrawal;
+        let covered_view = self.view.filter(|(_, version)| *version <= highest);
+
+        // A repeat changes nothing, unless the object was sent again since, or may have been in a missing file.
+        let is_repeat = self.withdrawals.iter().any(|(file, version, code)| {
+            let is_same = *version == highest && *code == class;
+            let was_sent_again = covered_view.is_some_and(|(view_file, _)| !file.is_after(&view_file));
+            is_same && !was_sent_again && file.is_complete_until(&position, numbering)
         });
-        if is_done {
+        if is_repeat {
             return None;
         }
-        let last = match covered.filter(|(view, _)| view.is_after(&place)) {
-            Some((_, sent_again)) => ObjectVersion(sent_again.0.checked_sub(1)?),
-            None => last,
-        };
-        self.withdrawals.retain(|(at, version, code)| at.is_after(&place) || *version > last || *code != class);
-        self.withdrawals.push((place, last, class));
+
+        // A version that a later file has sent stays, so withdraw only those below it.
+        if let Some((view_file, view_version)) = covered_view
+            && view_file.is_after(&position)
+        {
+            highest = ObjectVersion(view_version.0.checked_sub(1)?);
+        }
+
+        // Replace the withdrawals that this one subsumes. If too many remain, keep those of the highest versions.
+        self.withdrawals
+            .retain(|(file, version, code)| file.is_after(&position) || *version > highest || *code != class);
+        self.withdrawals.push((position, highest, class));
         self.withdrawals.sort_by_key(|(_, version, _)| std::cmp::Reverse(*version));
         self.withdrawals.truncate(WITHDRAWALS_MAX);
-        Some(last)
+        Some(highest)
     }
 }
 

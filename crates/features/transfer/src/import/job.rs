@@ -4,7 +4,7 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_federation::{CachingVerifier, FileError, FileErrorKind, ImportContext, ReceiverKeyPair, verify};
+use cresset_federation::{CachingVerifier, FileError, FileErrorKind, ImportContext, ReceiverKeyPair, Transfer, verify};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
@@ -15,7 +15,7 @@ use cresset_hub::imports::ImportService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::startup::HubServices;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::{RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::{RosterChain, RosterFile};
 use cresset_tasks::block_in_place;
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::KIND;
 use super::apply::Importer;
-use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, SET_ASIDE};
+use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, IncomingFiles, SET_ASIDE};
 use super::entry::ImportAgreement;
 use super::numbers::FileNumbering;
 use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_newest};
@@ -80,6 +80,7 @@ impl Connector for ImportConnector {
 }
 
 impl ImportJob {
+    /// Creates the job for one `[[transfer_in]]` section. It does no I/O until it is polled.
     pub(crate) fn new(
         context: &GatewayContext,
         hub: &HubServices,
@@ -88,6 +89,7 @@ impl ImportJob {
     ) -> Self {
         let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
         let directory = ImportDirectory::new(config.directory.clone());
+
         Self {
             config: config.clone(),
             handle: ConnectorHandle::new(&context.hub, KIND, &config.partner, ConnectorDirection::Pull, schedule),
@@ -108,32 +110,33 @@ impl ImportJob {
         ImportStatus { target: self.handle.status(), directory, ..self.status.lock().clone() }
     }
 
-    /// Imports the files that are due. It blocks.
+    /// Lists the partner's directory, and imports the files that are due. Fails while a log fork has stopped the
+    /// import. Blocks.
     pub(super) fn poll(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
         let work = &mut *self.work.lock();
-        let entry = self.entry()?;
-        let rows = PartnerStore::new(&self.storage, entry.partner.consortium);
-        let mut state = rows.state()?;
+        let agreement = self.entry()?;
+        let store = PartnerStore::new(&self.storage, agreement.partner.consortium);
+        let mut state = store.state()?;
         let now = self.hub.now().0;
         let membership = self.hub.membership();
-        self.report(&rows, &state, work)?;
-        let terms = (membership.roster.version(), self.log.may_release().is_ok(), self.status.lock().paused.is_some());
-        if std::mem::replace(&mut work.terms, terms) != terms {
+        self.report(&store, &state, work)?;
+
+        // A new roster, or a change of the emergency stop or the sender's suspension, may unblock waiting files.
+        let may_release = self.log.may_release().is_ok();
+        let is_sender_suspended = self.status.lock().paused.is_some();
+        let conditions = (membership.roster.version(), may_release, is_sender_suspended);
+        if work.terms != conditions {
+            work.terms = conditions;
             work.directory.retry();
         }
 
-        let is_fresh = |refusal: &RejectedFile| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
-        let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
-        let listing = work.directory.list(now, is_kept).map_err(|error| self.unusable(&error))?;
-        self.handle.set_backlog(listing.files);
-        if listing.set_aside.len() != state.set_aside.len() {
-            state.set_aside.retain(|refusal| listing.set_aside.contains(&refusal.file));
-            rows.write(&state, ImportChanges::default())?;
-        }
-        self.report(&rows, &state, work)?;
+        let listing = self.list_files(&mut work.directory, &store, &mut state, now)?;
+        self.report(&store, &state, work)?;
         self.check_not_stopped(&state)?;
         if listing.due.is_empty() {
-            return self.key.check().map(|()| StepProgress::Idle);
+            // Report a missing key even before the first file arrives.
+            self.key.check()?;
+            return Ok(StepProgress::Idle);
         }
 
         let key = self.key.get()?;
@@ -143,33 +146,59 @@ impl ImportJob {
                 return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
             }
             // The roster's entry for the partner may have changed during a long import.
-            if self.entry()? != entry {
+            if self.entry()? != agreement {
                 return Ok(StepProgress::More);
             }
-            let is_gone = self.take(work, &rows, &entry, &key, (&name, stamp))?;
-            backlog -= u64::from(is_gone);
+
+            let has_left_backlog = self.take(work, &store, &agreement, &key, (&name, stamp))?;
+            backlog -= u64::from(has_left_backlog);
             self.handle.set_backlog(backlog);
-            let state = rows.state()?;
-            self.report(&rows, &state, work)?;
+
+            // The file may have revealed a fork.
+            let state = store.state()?;
+            self.report(&store, &state, work)?;
             self.check_not_stopped(&state)?;
         }
+
         Ok(if backlog < listing.files { StepProgress::More } else { StepProgress::Idle })
+    }
+
+    /// Lists the directory, deletes the rejected files that have expired, and forgets those that are gone.
+    fn list_files(
+        &self,
+        directory: &mut ImportDirectory,
+        store: &PartnerStore,
+        state: &mut PartnerImportState,
+        now: u64,
+    ) -> Result<IncomingFiles, ServiceError> {
+        let is_fresh = |refusal: &RejectedFile| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
+        let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
+        let listing = directory.list(now, is_kept).map_err(|error| self.unusable(&error))?;
+        self.handle.set_backlog(listing.files);
+
+        if listing.set_aside.len() != state.set_aside.len() {
+            state.set_aside.retain(|refusal| listing.set_aside.contains(&refusal.file));
+            store.write(state, ImportChanges::default())?;
+        }
+        Ok(listing)
     }
 
     /// Resumes the import after a fork, trusting the forked log's next checkpoint. Blocking.
     pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
         let work = self.work.lock();
-        let rows = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
-        let mut state = rows.state()?;
-        let mut heads = rows.heads()?;
+        let store = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
+        let mut state = store.state()?;
+        let mut heads = store.heads()?;
         let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
             return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
         };
+
         heads.forget(&fork.log.parse().map_err(ServiceError::integrity)?);
         fork.resumed = Some(ResumeDecision { user, time: self.hub.now().0, reason: reason.to_owned() });
-        rows.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
+        store.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
         tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
-        self.report(&rows, &state, &work)?;
+
+        self.report(&store, &state, &work)?;
         self.handle.wake();
         Ok(())
     }
@@ -177,103 +206,166 @@ impl ImportJob {
     /// Imports a partner's roster file or suspension out of band, since the affected hub may not send it. Blocking.
     pub(crate) fn import_roster(&self, bytes: &[u8]) -> Result<(), ServiceError> {
         let mut work = self.work.lock();
-        let rows = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
+        let store = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
         let now = self.hub.now();
-        let invalid = |error: &dyn std::fmt::Display| {
-            ServiceError::integrity(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
-                .hint("get the partner's newest roster file from its officers, and import that before a suspension")
+
+        // A suspension is verified against the stored chain. Anything else must be a roster file that extends it.
+        let suspension = SignedSuspension::from_bytes(bytes).ok();
+        let stored_chain = store.chain()?;
+        let chain = if suspension.is_some() {
+            stored_chain.ok_or_else(|| self.invalid_roster_error(&"the partner's roster has not arrived"))?
+        } else {
+            self.extend_chain(stored_chain, &store.partner, bytes, now)?
         };
-        let statement = SignedSuspension::from_bytes(bytes).ok();
-        let roster_file = || RosterFile::from_bytes(bytes).map_err(|error| invalid(&error));
-        let chain = match (rows.chain()?, &statement) {
-            (Some(chain), Some(_)) => chain,
-            (None, Some(_)) => return Err(invalid(&"the partner's roster has not arrived")),
-            (Some(mut chain), None) => {
-                for roster in roster_file()?.rosters {
-                    chain.accept(&roster, now, &self.verifier).map_err(|error| invalid(&error))?;
-                }
-                chain
-            }
-            (None, None) => RosterChain::verify_file(&rows.partner, &roster_file()?, now, &self.verifier)
-                .map_err(|error| invalid(&error))?,
-        };
-        let mut members = rows.members()?;
-        members.update(&chain, statement.as_slice(), now).map_err(|error| invalid(&error))?;
-        rows.set_members(&members)?;
-        let state = rows.state()?;
-        rows.write(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
+
+        let mut members = store.members()?;
+        members.update(&chain, suspension.as_slice(), now).map_err(|error| self.invalid_roster_error(&error))?;
+        store.set_members(&members)?;
+        let state = store.state()?;
+        store.write(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
         tracing::info!(partner = self.config.partner, "an operator imported a partner's roster or suspension");
+
+        // Files may be waiting for this roster, or for a suspension to end.
         work.chain = Some(chain);
         work.directory.retry();
         self.handle.wake();
-        self.report(&rows, &state, &work)
+        self.report(&store, &state, &work)
+    }
+
+    /// Verifies a roster file and adds its rosters to `chain`. Without a chain, the file must hold all of `partner`'s.
+    fn extend_chain(
+        &self,
+        chain: Option<RosterChain>,
+        partner: &ConsortiumId,
+        bytes: &[u8],
+        now: UnixSeconds,
+    ) -> Result<RosterChain, ServiceError> {
+        let file = RosterFile::from_bytes(bytes).map_err(|error| self.invalid_roster_error(&error))?;
+        let Some(mut chain) = chain else {
+            return RosterChain::verify_file(partner, &file, now, &self.verifier)
+                .map_err(|error| self.invalid_roster_error(&error));
+        };
+
+        for roster in file.rosters {
+            chain.accept(&roster, now, &self.verifier).map_err(|error| self.invalid_roster_error(&error))?;
+        }
+        Ok(chain)
+    }
+
+    fn invalid_roster_error(&self, error: &dyn std::fmt::Display) -> ServiceError {
+        ServiceError::integrity(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
+            .hint("get the partner's newest roster file from its officers, and import that before a suspension")
     }
 
     fn entry(&self) -> Result<ImportAgreement, ServiceError> {
         ImportAgreement::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
-    /// Tries to import one file. Returns whether it has left the backlog.
+    /// Verifies and applies one file. A file that fails is retried for a while, and then set aside. Returns whether
+    /// it has left the backlog.
     fn take(
         &self,
         work: &mut ImportWorkState,
-        rows: &PartnerStore,
-        entry: &ImportAgreement,
+        store: &PartnerStore,
+        agreement: &ImportAgreement,
         key: &ReceiverKeyPair,
         (name, stamp): (&str, FileChangeStamp),
     ) -> Result<bool, ServiceError> {
-        if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != rows.partner) {
-            work.chain = rows.chain()?;
+        // The partner's roster chain is cached, because loading it verifies every signature.
+        if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
+            work.chain = store.chain()?;
         }
-        let partner = &entry.partner;
-        let heads = rows.heads()?;
+
+        let partner = &agreement.partner;
+        let heads = store.heads()?;
         let now = self.hub.now();
-        let known = ImportContext { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
-        let opened = work.directory.open(name).map_err(FileError::Unreadable);
-        let (problem, max_wait) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
-            Ok(file) => {
-                if file.chain_changed {
-                    work.chain = None;
-                    work.directory.retry();
-                }
-                let amber_to = self.config.amber_to.as_deref();
-                let applied = Importer { hub: &self.hub, imports: &self.imports, entry, amber_to, rows }.apply(file);
-                match applied.and_then(|()| work.directory.delete(name).map_err(|error| self.unusable(&error))) {
-                    Ok(()) => return Ok(true),
-                    Err(error) => (error.problem(), KEEP_S),
-                }
-            }
+        let context =
+            ImportContext { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
+        let verified = match work.directory.open(name) {
+            Ok(file) => verify(BufReader::new(file), key, &context),
+            Err(error) => Err(FileError::Unreadable(error)),
+        };
+
+        let (problem, max_wait) = match verified {
+            Ok(transfer) => match self.apply_and_delete(work, store, agreement, name, transfer) {
+                Ok(()) => return Ok(true),
+                Err(error) => (error.problem(), KEEP_S),
+            },
+            // The partner's log has forked. Recording that stops the import, and the file is kept as evidence.
             Err(FileError::TwoHistories { log, origin, size }) => {
-                let known = heads.all().iter().find(|head| head.log == log);
-                let root = known.map(|head| head.root.to_string()).unwrap_or_default();
+                let known_head = heads.all().iter().find(|head| head.log == log);
+                let root = known_head.map(|head| head.root.to_string()).unwrap_or_default();
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
                 let fork =
                     PartnerLogFork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
-                return self.record_and_rename(work, rows, (name, &file), |state| {
+                return self.record_and_rename(work, store, (name, &file), |state| {
                     push_newest(&mut state.forks, fork, LISTED_MAX)
                 });
             }
-            // The file's number is unknown until it is verified, so the gap is not reported yet.
-            Err(error @ FileError::MissingRoster(_)) => {
-                let from = rows.state()?.newest().map_or(1, FileNumbering::first_needed);
-                (Problem::hinted(error, format!("ask the sender's operator to run `{}`", self.resend(from))), KEEP_S)
-            }
-            Err(error) => match error.cause() {
-                FileErrorKind::Incomplete => (error.problem(), GROW_S),
-                FileErrorKind::Unreadable | FileErrorKind::MissingRoster => (error.problem(), KEEP_S),
-                _ => (error.problem(), SETTLE_S),
-            },
+            Err(error) => self.classify_file_error(store, error)?,
         };
-        if work.directory.wait(name, stamp, now.0, max_wait, (max_wait == KEEP_S).then(|| problem.clone())) {
+
+        // A file with a short wait may only be incomplete, so operators are not told about it yet.
+        let reported_problem = if max_wait == KEEP_S { Some(problem.clone()) } else { None };
+        let will_retry = work.directory.wait(name, stamp, now.0, max_wait, reported_problem);
+        if will_retry {
             return Ok(false);
         }
-        let partner = partner.name.as_str();
+
+        tracing::warn!(partner = partner.name, file = name, cause = problem.message, "a transfer file is set aside");
+        self.reject_file(work, store, name, problem, now)
+    }
+
+    fn apply_and_delete(
+        &self,
+        work: &mut ImportWorkState,
+        store: &PartnerStore,
+        agreement: &ImportAgreement,
+        name: &str,
+        transfer: Transfer,
+    ) -> Result<(), ServiceError> {
+        // Other files may be waiting for the new rosters.
+        if transfer.chain_changed {
+            work.chain = None;
+            work.directory.retry();
+        }
+
+        let amber_to = self.config.amber_to.as_deref();
+        Importer { hub: &self.hub, imports: &self.imports, entry: agreement, amber_to, rows: store }.apply(transfer)?;
+        work.directory.delete(name).map_err(|error| self.unusable(&error))
+    }
+
+    /// Returns the problem with a file that failed to verify, and for how many seconds it is retried if it does not change.
+    fn classify_file_error(&self, store: &PartnerStore, error: FileError) -> Result<(Problem, u64), ServiceError> {
+        if matches!(error, FileError::MissingRoster(_)) {
+            // The file's number is unknown until it is verified, so the gap is not reported yet.
+            let from = store.state()?.newest().map_or(1, FileNumbering::first_needed);
+            let hint = format!("ask the sender's operator to run `{}`", self.resend(from));
+            return Ok((Problem::hinted(error, hint), KEEP_S));
+        }
+
+        let max_wait = match error.cause() {
+            FileErrorKind::Incomplete => GROW_S,
+            FileErrorKind::Unreadable | FileErrorKind::MissingRoster => KEEP_S,
+            _ => SETTLE_S,
+        };
+        Ok((error.problem(), max_wait))
+    }
+
+    /// Sets a file aside, and returns whether it could be renamed.
+    fn reject_file(
+        &self,
+        work: &mut ImportWorkState,
+        store: &PartnerStore,
+        name: &str,
+        problem: Problem,
+        now: UnixSeconds,
+    ) -> Result<bool, ServiceError> {
         let file = format!("{name}{SET_ASIDE}");
-        tracing::warn!(partner, file = name, cause = problem.message, "a transfer file is set aside");
         let refusal =
             RejectedFile { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
-        self.record_and_rename(work, rows, (name, &file), |state| {
+        self.record_and_rename(work, store, (name, &file), |state| {
             state.set_aside.retain(|earlier| earlier.file != file);
             push_newest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
         })
@@ -283,13 +375,13 @@ impl ImportJob {
     fn record_and_rename(
         &self,
         work: &mut ImportWorkState,
-        rows: &PartnerStore,
+        store: &PartnerStore,
         (name, to): (&str, &str),
-        note: impl FnOnce(&mut PartnerImportState),
+        record: impl FnOnce(&mut PartnerImportState),
     ) -> Result<bool, ServiceError> {
-        let mut state = rows.state()?;
-        note(&mut state);
-        rows.write(&state, ImportChanges::default())?;
+        let mut state = store.state()?;
+        record(&mut state);
+        store.write(&state, ImportChanges::default())?;
         // One file that cannot be renamed must not hold up the others.
         let renamed = work.directory.rename(name, to);
         Ok(renamed.inspect_err(|error| tracing::warn!(file = name, %error, "cannot rename a transfer file")).is_ok())
@@ -314,41 +406,48 @@ impl ImportJob {
         format!("cresset transfer resend {} --from {from}", self.hub.id())
     }
 
+    /// Rebuilds the copy of the status that operators read, and reports its most severe problem.
     fn report(
         &self,
-        rows: &PartnerStore,
+        store: &PartnerStore,
         state: &PartnerImportState,
         work: &ImportWorkState,
     ) -> Result<(), ServiceError> {
-        let members = rows.members()?;
-        let newest = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
-        let paused = newest.and_then(|(hub, _)| members.suspension(&hub.parse().ok()?, self.hub.now()));
-        let missing = |sender: &SenderState| {
-            let gaps = sender.numbering.gaps.clone();
-            let resend = self.resend(gaps.first()?.0);
-            let files = gaps.iter().map(|(first, last)| last - first + 1).sum();
-            Some(MissingFiles { sender: sender.domain.clone(), files, gaps, resend })
-        };
-        let waiting = |(file, problem): (&String, &Problem)| {
+        // The import is paused while the partner excludes the hub that has sent the latest file.
+        let members = store.members()?;
+        let newest_sender = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
+        let paused = newest_sender.and_then(|(hub, _)| members.suspension(&hub.parse().ok()?, self.hub.now()));
+
+        let mut waiting = Vec::new();
+        for (file, problem) in work.directory.problems().take(LISTED_MAX) {
             let Problem { message, hint } = problem.clone();
-            RejectedFile { file: file.clone(), time: None, cause: message, hint }
-        };
-        let silence = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
+            waiting.push(RejectedFile { file: file.clone(), time: None, cause: message, hint });
+        }
+
+        let silent_seconds = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
         let status = ImportStatus {
             last_file: state.newest().map(|numbering| numbering.last),
             last_imported: state.last_imported,
-            silent: self.config.warn_after > 0 && silence >= self.config.warn_after,
+            silent: self.config.warn_after > 0 && silent_seconds >= self.config.warn_after,
             totals: state.totals,
-            missing: state.senders.values().filter_map(missing).collect(),
-            waiting: work.directory.problems().take(LISTED_MAX).map(waiting).collect(),
+            missing: state.senders.values().filter_map(|sender| self.describe_missing_files(sender)).collect(),
+            waiting,
             set_aside: state.set_aside.clone(),
             skipped: state.skipped.clone(),
             forks: state.forks.clone(),
             paused: paused.map(str::to_owned),
             ..ImportStatus::default()
         };
+
         self.handle.set_problem(status.warning());
         *self.status.lock() = status;
         Ok(())
+    }
+
+    fn describe_missing_files(&self, sender: &SenderState) -> Option<MissingFiles> {
+        let gaps = sender.numbering.gaps.clone();
+        let (first_missing, _) = *gaps.first()?;
+        let files = gaps.iter().map(|(first, last)| last - first + 1).sum();
+        Some(MissingFiles { sender: sender.domain.clone(), files, gaps, resend: self.resend(first_missing) })
     }
 }

@@ -42,7 +42,9 @@ struct HubExclusion {
 impl PartnerMembers {
     /// Returns the reason if the hub is currently excluded.
     pub(crate) fn suspension(&self, hub: &HubId, now: UnixSeconds) -> Option<&str> {
-        let applies = |it: &&HubExclusion| it.hub == *hub && it.from <= now && it.until.is_none_or(|until| now < until);
+        let applies = |entry: &&HubExclusion| {
+            entry.hub == *hub && entry.from <= now && entry.until.is_none_or(|until| now < until)
+        };
         self.exclusions.iter().find(applies).map(|exclusion| exclusion.reason.as_str())
     }
 
@@ -55,30 +57,37 @@ impl PartnerMembers {
     ) -> Result<(), SuspensionError> {
         let newest = chain.current();
         // A restore rolls back the stored chain, which must not reinstate any hub.
-        if let Some((_, digest)) = self.roster.filter(|(version, _)| *version > newest.version()) {
+        if let Some((version, digest)) = self.roster
+            && version > newest.version()
+        {
             return Err(SuspensionError::UnknownRoster(digest));
         }
         self.roster = Some((newest.version(), newest.digest()));
+
         let mut suspensions = Suspensions::new();
-        let mut accept =
+        let mut verify_and_accept =
             |statement: &SignedSuspension, now| suspensions.accept(statement.verify(chain, now, &Verifier)?);
-        for known in &self.statements {
+        for stored in &self.statements {
             // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
-            if let Err(error) = accept(known, UnixSeconds(u64::MAX)) {
+            if let Err(error) = verify_and_accept(stored, UnixSeconds(u64::MAX)) {
                 tracing::info!(%error, "a partner's suspension is no longer valid");
             }
         }
+
+        // Try all new suspensions, and keep the first error.
         let mut outcome = Ok(());
         for statement in statements.iter().filter(|statement| !self.statements.contains(statement)) {
-            outcome = outcome.and(accept(statement, now).map(drop));
+            outcome = outcome.and(verify_and_accept(statement, now).map(drop));
         }
-        suspensions.retain(|known| now.0.saturating_sub(known.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
-        self.statements = suspensions.iter().map(|known| known.signed().clone()).collect();
+
+        suspensions.retain(|stored| now.0.saturating_sub(stored.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
+        self.statements = suspensions.iter().map(|stored| stored.signed().clone()).collect();
         self.exclusions = exclusions(chain, &suspensions);
         outcome
     }
 }
 
+/// Lists the periods in which a partner's hubs are excluded, by its roster or by an officer's suspension.
 fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
     let roster = chain.effective();
     let disputed = chain.taken_out_by_twins();
@@ -87,6 +96,8 @@ fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusio
         let domain = roster.hub(&hub).map_or("", |hub| hub.domain.as_str());
         exclusions.push(HubExclusion { hub, from, until, reason: format!("the partner's hub {domain} is {state}") });
     };
+
+    // What the roster says has no end: only a new roster can change it.
     for hub in roster.hubs() {
         let state = match hub.status {
             HubStatus::Active if disputed.contains(&hub.id) => HubBlockReason::Disputed.to_string(),
@@ -96,15 +107,19 @@ fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusio
         };
         exclude(hub.id, UnixSeconds(0), None, state);
     }
+
     // An officer's concurrent suspensions are limited, so one may take effect when another ends.
-    let starts = BTreeSet::from_iter(suspensions.iter().map(|known| known.body().until).chain([UnixSeconds(0)]));
+    let start_times =
+        BTreeSet::from_iter(suspensions.iter().map(|suspension| suspension.body().until).chain([UnixSeconds(0)]));
     let mut listed = BTreeSet::new();
-    for from in starts {
+    for from in start_times {
         for (hub, body) in suspensions.counting(roster.active_hubs().count(), from) {
+            // List each suspension once, from the first time at which it takes effect.
             if listed.insert((hub, body.until)) {
                 exclude(hub, from, Some(body.until), HubBlockReason::Suspended(body.clone()).to_string());
             }
         }
     }
+
     exclusions
 }

@@ -24,17 +24,26 @@ pub(super) struct FileNumbering {
 impl FileNumbering {
     /// Registers a file as missing until [`Self::fill`] covers its number. Returns `false` if the file is not needed.
     pub(super) fn admit(&mut self, number: u64, time: u64) -> bool {
+        // The file is from before the sender last restarted its numbering.
         if time < self.began {
             return false;
         }
-        if number <= self.last && !self.lacks(number..=number) {
+
+        let is_number_imported = number <= self.last && !self.lacks(number..=number);
+        if is_number_imported {
             // A duplicate cannot be newer than every known file, so a newer time means that the sender reused the number.
             if time <= self.latest {
                 return false;
             }
+
+            // Start a new run at this number, and forget the gaps above it.
             self.fill(number..=self.last);
-            (self.run, self.began, self.last) = (self.run.saturating_add(1), time, number.saturating_sub(1));
+            self.run = self.run.saturating_add(1);
+            self.began = time;
+            self.last = number.saturating_sub(1);
         }
+
+        // All numbers after the last known one are missing, up to and including this one.
         if number > self.last {
             match self.gaps.last_mut() {
                 Some((_, end)) if *end == self.last => *end = number,
@@ -42,6 +51,7 @@ impl FileNumbering {
             }
             self.last = number;
         }
+
         self.latest = self.latest.max(time);
         true
     }
@@ -51,12 +61,15 @@ impl FileNumbering {
         if numbers.is_empty() {
             return;
         }
+
+        // Keep the parts of each gap that lie below and above these numbers.
         let (first, last) = numbers.into_inner();
         let rest = |&(from, to): &(u64, u64)| {
             let below = (from < first).then(|| (from, to.min(first - 1)));
             below.into_iter().chain((to > last).then(|| (from.max(last + 1), to)))
         };
         self.gaps = self.gaps.iter().flat_map(rest).collect();
+
         while self.gaps.len() > GAPS_MAX {
             let (from, _) = self.gaps.remove(0);
             if let Some(next) = self.gaps.first_mut() {

@@ -73,6 +73,12 @@ pub struct RejectedFile {
     pub hint: Option<String>,
 }
 
+impl RejectedFile {
+    fn to_problem(&self, verb: &str) -> Problem {
+        Problem { message: format!("`{}` {verb}: {}", self.file, self.cause), hint: self.hint.clone() }
+    }
+}
+
 /// An object in a valid file that was not imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SkippedObject {
@@ -163,8 +169,8 @@ impl ImportStatus {
     }
 
     /// Whether the transfer has this kind of problem.
-    pub fn has(&self, trouble: ImportProblemKind) -> bool {
-        match trouble {
+    pub fn has(&self, kind: ImportProblemKind) -> bool {
+        match kind {
             ImportProblemKind::Fork => self.stopped_by().is_some(),
             ImportProblemKind::Failing => {
                 self.stopped_by().is_none() && (self.target.failing_since.is_some() || !self.waiting.is_empty())
@@ -177,27 +183,29 @@ impl ImportStatus {
 
     /// The most severe problem that does not stop the import. Silence outranks rejected and missing files, which may be days old.
     pub(super) fn warning(&self) -> Option<Problem> {
-        let refusal = |what: &str, refusal: &RejectedFile| Problem {
-            message: format!("`{}` {what}: {}", refusal.file, refusal.cause),
-            hint: refusal.hint.clone(),
-        };
-        let silence = || {
-            let since = self.last_imported.map_or_else(|| "yet".to_owned(), |at| format!("since {}", time(at)));
+        if let Some(file) = self.waiting.first() {
+            return Some(file.to_problem("waits"));
+        }
+        if let Some(reason) = &self.paused {
+            return Some(Problem::hinted(reason, "its objects are not imported; ask the partner's officers"));
+        }
+
+        if self.silent {
+            let since = match self.last_imported {
+                Some(imported_at) => format!("since {}", time(imported_at)),
+                None => "yet".to_owned(),
+            };
             let hint = "check the program that moves the files, and `cresset transfer status` at the sender";
-            Problem::hinted(format!("no file has arrived {since}"), hint)
-        };
-        let gap = |missing: &MissingFiles| {
-            let hint = format!("ask the operator of {} to run `{}`", missing.sender, missing.resend);
-            let files =
-                if missing.files == 1 { "1 file is".to_owned() } else { format!("{} files are", missing.files) };
-            Problem::hinted(format!("{files} missing"), hint)
-        };
-        let waiting = self.waiting.first().map(|file| refusal("waits", file));
-        let paused = |reason| Problem::hinted(reason, "its objects are not imported; ask the partner's officers");
-        waiting
-            .or_else(|| self.paused.as_ref().map(paused))
-            .or_else(|| self.silent.then(silence))
-            .or_else(|| self.set_aside.last().map(|file| refusal("was set aside", file)))
-            .or_else(|| self.missing.first().map(gap))
+            return Some(Problem::hinted(format!("no file has arrived {since}"), hint));
+        }
+
+        if let Some(file) = self.set_aside.last() {
+            return Some(file.to_problem("was set aside"));
+        }
+
+        let missing = self.missing.first()?;
+        let hint = format!("ask the operator of {} to run `{}`", missing.sender, missing.resend);
+        let files = if missing.files == 1 { "1 file is".to_owned() } else { format!("{} files are", missing.files) };
+        Some(Problem::hinted(format!("{files} missing"), hint))
     }
 }

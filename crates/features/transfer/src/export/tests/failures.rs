@@ -96,8 +96,10 @@ async fn no_number_is_used_again_after_a_restore() {
         rows.apply(backup.into_iter().map(|(name, value)| (name, Some(value)))).unwrap();
         let withdrawn = files[1].objects[0].publication();
         let records: Vec<LeafIndex> = files.iter().map(|file| file.objects[0].origin.index).collect();
-        for index in records.into_iter().filter(|_| !has_openings) {
-            log.store().logs.erase_opening(&log.id, index).unwrap();
+        if !has_openings {
+            for index in records {
+                log.store().logs.erase_opening(&log.id, index).unwrap();
+            }
         }
 
         let job = fixture.job();
