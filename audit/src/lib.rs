@@ -9,6 +9,30 @@
 //!
 //! By design, the crate uses no network, system clock, database, tokens or private keys. It decrypts nothing: an auditor sees the
 //! commitment openings of log entries, never payloads.
+//!
+//! # Example
+//!
+//! Replay the bundle in a directory. This one is empty, so it does not pass.
+//!
+//! ```
+//! use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
+//! use cresset_audit::replay::{ReplayRequest, replay};
+//! use cresset_audit::source::DirectoryBundle;
+//! use cresset_audit::verdict::Verdict;
+//!
+//! let directory = tempfile::tempdir()?;
+//! let bundle = DirectoryBundle::new(directory.path());
+//! let report = replay(&ReplayRequest {
+//!     sources: vec![&bundle],
+//!     consortium: None, // In a real audit, give the id that you have from a trusted source.
+//!     demand: ConfirmationRequirement::Fraction(QuorumFraction::Any),
+//!     public_only: false,
+//!     until: None,
+//!     hubs: Vec::new(),
+//! });
+//! assert_eq!(report.verdict, Verdict::Incomplete.name());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use cresset_crypto::random_bytes;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::signing::P384PublicKey;
 use cresset_token::csr::p384_signature_der;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
@@ -17,7 +17,6 @@ use rcgen::{
     RevocationReason, RevokedCertParams, SanType, SerialNumber, SignatureAlgorithm, SigningKey, date_time_ymd,
 };
 
-use crate::clock::DAY;
 use crate::error::{PkiError, Result};
 
 pub(crate) const ROOT_KEY: &str = "root";
@@ -130,7 +129,7 @@ pub(crate) fn revocation_list(
 
     let params = CertificateRevocationListParams {
         this_update: to_date_time(now.0),
-        next_update: to_date_time(now.0.saturating_add(days * DAY)),
+        next_update: to_date_time(now.0.saturating_add(days * SECONDS_PER_DAY)),
         crl_number: SerialNumber::from(number),
         issuing_distribution_point: None,
         revoked_certs: revoked.collect(),
@@ -172,7 +171,7 @@ fn name(organisation: &str, common_name: &str) -> DistinguishedName {
 fn set_validity(params: &mut CertificateParams, now: UnixSeconds, days: u64) -> Result<()> {
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + Duration::from_secs(now.0.saturating_sub(BACKDATE));
-    params.not_after = epoch + Duration::from_secs(now.0.saturating_add(days * DAY));
+    params.not_after = epoch + Duration::from_secs(now.0.saturating_add(days * SECONDS_PER_DAY));
     let mut serial = random_bytes::<SERIAL_BYTES>()?;
     // Positive, and always 20 bytes long: RFC 5280 section 4.1.2.2.
     if let Some(first) = serial.first_mut() {

@@ -4,8 +4,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use cresset_protocol::ids::UnixSeconds;
 
-pub(crate) const DAY: u64 = 86_400;
-
 /// The current time. A clock before 1970 yields 0, which fails every age check.
 pub(crate) fn now() -> UnixSeconds {
     UnixSeconds(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
@@ -22,7 +22,7 @@ use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 
 use crate::authority::{CrlEntry, HUB_DAYS, revocation_list};
 use crate::certificate::{CertificateError, check_issued, parse_crl, parse_pem, public_key};
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
 use crate::membership::ChainArguments;
@@ -33,9 +33,9 @@ use crate::{files, membership, revocations};
 pub(crate) const FILE: &str = "issuing.crl";
 const DAYS: u64 = 7;
 /// The age at which the issuing service replaces the list, so that hubs, which fetch it daily, never hold an outdated one.
-const REISSUE_SECONDS: u64 = (DAYS - 3) * DAY;
+const REISSUE_SECONDS: u64 = (DAYS - 3) * SECONDS_PER_DAY;
 /// How long a revocation stays listed: until the certificate expires, plus one CRL period (RFC 5280 section 3.3).
-const KEPT_SECONDS: u64 = (HUB_DAYS + DAYS) * DAY;
+const KEPT_SECONDS: u64 = (HUB_DAYS + DAYS) * SECONDS_PER_DAY;
 const SERIAL_BYTES_MAX: usize = 20;
 
 #[derive(Debug, Args)]
@@ -88,7 +88,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     let number = number_of(&list);
     let count = entries(&list).len();
 
-    let until = UnixSeconds(now.0.saturating_add(DAYS * DAY));
+    let until = UnixSeconds(now.0.saturating_add(DAYS * SECONDS_PER_DAY));
     let mut lines = vec![format!("Revocation list {number}, {count} entries, until {}.", clock::words(until))];
     lines.extend(added.iter().map(|serial| format!("  + {serial}")));
     lines.push(format!("  written to {}", path.display()));

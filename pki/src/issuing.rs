@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_cli::deadlines::DeadlineKind;
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -21,7 +21,6 @@ use x509_cert::der::Encode;
 use crate::authority::{AuthorityKey, ISSUING_KEY, hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, public_key, to_pem};
-use crate::clock::DAY;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, newest};
@@ -30,7 +29,7 @@ use crate::{clock, files, newest};
 const REGISTER: &str = "issued";
 pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
 /// How long before the issuing CA's certificate expires warnings begin.
-const WARN_SECONDS: u64 = DeadlineKind::IssuingCa.notice_days() * DAY;
+const WARN_SECONDS: u64 = DeadlineKind::IssuingCa.notice_days() * SECONDS_PER_DAY;
 
 /// The issuing CA.
 #[derive(Clone, Debug, Args)]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_cli::country;
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::enrolment::{CheckedEnrolment, VettingEvidence};
@@ -14,7 +14,6 @@ use data_encoding::HEXLOWER;
 use serde_json::json;
 
 use crate::applicant::Applicant;
-use crate::clock::DAY;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
@@ -88,7 +87,7 @@ pub(crate) struct OfficerDecision {
 impl OfficerDecision {
     /// An approval without remarks.
     pub(crate) fn approval() -> Self {
-        let next_year = UnixSeconds(clock::now().0.saturating_add(VETTING_DAYS * DAY));
+        let next_year = UnixSeconds(clock::now().0.saturating_add(VETTING_DAYS * SECONDS_PER_DAY));
         Self { verdict: ApprovalVerdict::Approve, reason: None, vet_again: Some(next_year), evidence: Vec::new() }
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_cli::country;
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate, MANDATE};
@@ -18,7 +18,6 @@ use data_encoding::HEXLOWER;
 use serde_json::json;
 
 use crate::certificate::check_request;
-use crate::clock::DAY;
 use crate::error::Result;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
@@ -191,7 +190,7 @@ fn document(what: &'static str, kind: &str, named: &[VettingEvidence], held: &[E
 }
 
 fn days_left(created: UnixSeconds, now: UnixSeconds) -> String {
-    let left = (created.0.saturating_add(ENROLMENT_SECONDS_MAX)).saturating_sub(now.0) / DAY;
+    let left = (created.0.saturating_add(ENROLMENT_SECONDS_MAX)).saturating_sub(now.0) / SECONDS_PER_DAY;
     format!("valid for another {left} days")
 }
 

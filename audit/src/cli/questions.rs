@@ -168,7 +168,5 @@ impl CommonQueryArgs {
 }
 
 fn parse_tlp(text: &str) -> Result<Tlp, &'static str> {
-    let name = text.to_ascii_uppercase().replace('-', "+").replace("WHITE", "CLEAR");
-    let label = format!("TLP:{}", name.trim_start_matches("TLP:"));
-    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label).ok_or("expected clear, green, amber, amber+strict or red")
+    Tlp::from_user_input(text).ok_or("expected clear, green, amber, amber+strict or red")
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 
 use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, listed, time};
@@ -17,7 +17,6 @@ const COLUMNS: &[&str] =
     &["time", "message", "asker", "holder", "size", "asker_domain", "holder_domain", "object", "leaf"];
 const MAIN_COLUMNS: &[&str] = &["time", "message", "asker", "holder", "size"];
 const DAILY_COLUMNS: &[&str] = &["day", "asker", "holder", "queries", "asked", "answers", "answered", "refusals"];
-const DAY_SECONDS: u64 = 86_400;
 
 /// Selects private-matching messages. An empty list matches every hub.
 #[derive(Clone, Debug, Default)]
@@ -107,7 +106,7 @@ fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCoun
     let mut totals = DailyMatchCounts::new();
     for line in lines {
         let Some(asker) = &line.asker else { continue };
-        let key = (line.release.time / DAY_SECONDS, names.short_name(asker), names.short_name(&line.holder));
+        let key = (line.release.time / SECONDS_PER_DAY, names.short_name(asker), names.short_name(&line.holder));
         let total = totals.entry(key).or_default();
         let size = line.message.size;
         match line.message.kind {
@@ -189,5 +188,5 @@ fn daily_row((day, asker, holder): (u64, &str, &str), total: &MatchCounts) -> Ro
 
 /// A day in UTC, as `2027-03-31`.
 fn date(day: u64) -> String {
-    when(day * DAY_SECONDS).trim_end_matches("T00:00:00Z").to_owned()
+    when(day * SECONDS_PER_DAY).trim_end_matches("T00:00:00Z").to_owned()
 }

@@ -1,19 +1,18 @@
 //! The dates by which somebody must act. Hubs and key holders take every threshold and text about them from here.
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use serde::{Deserialize, Serialize};
 
-const DAY_S: u64 = 86_400;
 /// Days before a deadline at which a warning is repeated.
 const REMINDER_DAYS: [u64; 7] = [180, 90, 60, 30, 14, 7, 1];
 /// How often a warning is repeated after the deadline.
-const OVERDUE_REMINDER_S: u64 = 7 * DAY_S;
+const OVERDUE_REMINDER_S: u64 = 7 * SECONDS_PER_DAY;
 /// How long a hub uses each encryption key.
-const KEY_PERIOD_S: u64 = 31 * DAY_S;
+const KEY_PERIOD_S: u64 = 31 * SECONDS_PER_DAY;
 /// The least time that officers get to renew a roster.
-const ROSTER_NOTICE_S_MIN: u64 = 14 * DAY_S;
+const ROSTER_NOTICE_S_MIN: u64 = 14 * SECONDS_PER_DAY;
 
 /// What runs out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,7 +133,7 @@ pub struct Deadline {
 impl Deadline {
     /// A deadline with the notice period of its kind.
     pub fn new(kind: DeadlineKind, subject: &str, at: UnixSeconds) -> Self {
-        let warn_from = at.0.saturating_sub(kind.notice_days() * DAY_S);
+        let warn_from = at.0.saturating_sub(kind.notice_days() * SECONDS_PER_DAY);
         Self { kind, subject: subject.to_owned(), at: at.0, warn_from, cause: None }
     }
 
@@ -179,7 +178,7 @@ impl Deadline {
     /// A number that rises whenever people should be reminded; `None` until the deadline is due.
     pub fn reminder(&self, now: UnixSeconds) -> Option<u64> {
         let left = self.at.saturating_sub(now.0);
-        let before = REMINDER_DAYS.into_iter().filter(|days| left <= days * DAY_S).count() as u64;
+        let before = REMINDER_DAYS.into_iter().filter(|days| left <= days * SECONDS_PER_DAY).count() as u64;
         let after = now.0.checked_sub(self.at).map_or(0, |late| 1 + late / OVERDUE_REMINDER_S);
         self.is_due(now).then_some(before + after)
     }
@@ -200,7 +199,7 @@ impl Deadline {
     pub fn finding(&self, now: UnixSeconds) -> String {
         let timestamp = i64::try_from(self.at).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
         let date = timestamp.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d").to_string();
-        let when = match self.at.saturating_sub(now.0) / DAY_S {
+        let when = match self.at.saturating_sub(now.0) / SECONDS_PER_DAY {
             _ if now.0 >= self.at => format!("expired on {date}"),
             0 => format!("expires on {date}, within a day"),
             1 => format!("expires on {date}, in 1 day"),
@@ -224,7 +223,7 @@ mod tests {
     use super::*;
 
     fn day(day: u64) -> UnixSeconds {
-        UnixSeconds(day * DAY_S)
+        UnixSeconds(day * SECONDS_PER_DAY)
     }
 
     #[test]

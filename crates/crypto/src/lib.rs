@@ -9,6 +9,21 @@
 //!
 //! Deliberately absent: signing keys (they live in `cresset-token`), TLS and X.509 (`rustls` in the node), storage,
 //! clocks, policy. Formats are `cresset-protocol`'s; this crate adds no encoding of its own.
+//!
+//! # Example
+//!
+//! Encrypt a secret to a hub. It opens only in the context for which it was encrypted.
+//!
+//! ```
+//! use cresset_crypto::{EncryptionKeyPair, HpkeError, hpke_open, hpke_seal};
+//!
+//! let recipient = EncryptionKeyPair::generate()?;
+//! let sealed = hpke_seal(recipient.public(), b"example", b"grant 1", b"audience key")?;
+//!
+//! assert_eq!(hpke_open(&recipient, b"example", b"grant 1", &sealed)?.as_slice(), b"audience key");
+//! assert_eq!(hpke_open(&recipient, b"example", b"grant 2", &sealed).err(), Some(HpkeError::Open));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

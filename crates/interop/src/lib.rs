@@ -17,6 +17,18 @@
 //! | `values` | Values and labels, whatever the format |
 //! | `formats` | Each document format, text extraction, and conversion |
 //! | `file_intake` | Lists, spreadsheets, mail and reports that people bring |
+//!
+//! # Example
+//!
+//! Read a defanged URL from a report, and find the domain to search for.
+//!
+//! ```
+//! use cresset_interop::observable::Observable;
+//!
+//! let url = Observable::read("hxxp://EVIL[.]example:80/a");
+//! assert_eq!(url.to_string(), "http://evil.example/a");
+//! assert!(url.parts().contains(&Observable::read("evil.example")));
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

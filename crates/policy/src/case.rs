@@ -154,11 +154,15 @@ fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseEr
         own_hub: context.hub("ownHub")?,
         own_groups: context.groups("ownGroups")?.unwrap_or_default(),
         exercise: context.flag("exercise")?,
-        // The two attributes belong to different actions, and share one field.
-        direct: context.flag("direct")? | context.flag("history")?,
-        owner: context.flag("owner")?,
         ..DecisionContext::new(now, own_country)
     };
+    if context.flag("direct")? {
+        situation = situation.with_direct_delivery(true);
+    }
+    if context.flag("history")? {
+        situation = situation.with_history(true);
+    }
+    situation.owner = context.flag("owner")?;
     if let Some(destination) = context.word("surface")? {
         situation = situation.towards(destination);
     }

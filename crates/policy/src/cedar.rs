@@ -237,14 +237,14 @@ impl EntityBuilder {
         let mut insert = |key: &str, value| context.insert(key.to_owned(), value);
         match input.question {
             PolicyAction::Release | PolicyAction::Relay => {
-                insert("history", Expr::new_bool(situation.direct));
+                insert("history", Expr::new_bool(situation.is_history()));
                 insert("only", Expr::new_bool(situation.only));
                 insert("addressedGroups", groups(&situation.addressed_groups));
                 insert("exercise", Expr::new_bool(situation.exercise));
             }
             PolicyAction::Admit => {
                 insert("ownGroups", groups(&situation.own_groups));
-                insert("direct", Expr::new_bool(situation.direct));
+                insert("direct", Expr::new_bool(situation.is_direct_delivery()));
                 if let Some(hub) = &situation.own_hub {
                     insert("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
                 }

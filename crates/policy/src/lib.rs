@@ -12,6 +12,38 @@
 //! marking classes are seen), formats and their labels (`cresset-interop` maps labels to markings, and a
 //! [`Schema`](cresset_protocol::object::schema::Schema) gives fields their roles), rosters (a
 //! [`plan::Recipient`] is a snapshot row), encryption and logs.
+//!
+//! # Example
+//!
+//! Ask the baseline what may go to a hub that the publisher has not named.
+//!
+//! ```
+//! use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass};
+//! use cresset_protocol::ids::{Country, HubId, UnixSeconds};
+//! use cresset_protocol::membership::roster::{HubStatus, PqCustody};
+//! use cresset_protocol::object::marking::{Marking, Tlp};
+//!
+//! let engine = Engine::baseline()?;
+//! let context = DecisionContext::new(UnixSeconds(1_790_000_000), Country::parse("AT")?);
+//! let recipient = HubPrincipal {
+//!     hub: HubId([1; 16]),
+//!     country: Country::parse("LU")?,
+//!     jurisdiction: Country::parse("LU")?,
+//!     status: HubStatus::Active,
+//!     named: false,
+//!     pq: PqCustody::Token,
+//!     roles: Default::default(),
+//!     groups: Default::default(),
+//!     refused_by: Default::default(),
+//! };
+//!
+//! for (tlp, is_permitted) in [(Tlp::Green, true), (Tlp::Red, false)] {
+//!     let marking = MarkingClass::from(&Marking::new(tlp));
+//!     let input = DecisionInput::release(marking, recipient.clone(), context.clone());
+//!     assert_eq!(engine.decide(&input).is_permit(), is_permitted);
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

@@ -166,7 +166,7 @@ impl ReleaseAudit {
 
     /// The context that the rules see.
     pub(crate) fn context(&self) -> DecisionContext {
-        DecisionContext { direct: self.is_history(), ..self.situation.clone() }
+        self.situation.clone().with_history(self.is_history())
     }
 
     /// Number of units.

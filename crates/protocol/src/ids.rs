@@ -177,6 +177,9 @@ number! {
     KeyPeriod;
 }
 
+/// The length of a day in POSIX time, which has no leap seconds.
+pub const SECONDS_PER_DAY: u64 = 86_400;
+
 /// Two upper-case letters (ISO 3166-1 alpha-2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Country([u8; 2]);

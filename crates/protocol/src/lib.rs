@@ -8,6 +8,18 @@
 //!
 //! Deliberately absent: I/O, clock, randomness, ciphers, private keys. Hashing is done here ([`hash`]); signatures are
 //! verified through [`signing::SignatureVerifier`] only.
+//!
+//! # Example
+//!
+//! Merge the markings of an event and its attribute. The stricter label wins.
+//!
+//! ```
+//! use cresset_protocol::object::marking::{Marking, Tlp};
+//!
+//! let marking = Marking::new(Tlp::Green).merge(&Marking::new(Tlp::Amber));
+//! assert_eq!(marking.tlp, Tlp::Amber);
+//! assert!(marking.at_least_as_strict_as(&Marking::new(Tlp::Green)));
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

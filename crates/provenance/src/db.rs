@@ -43,11 +43,15 @@ use trouble::StorageProblemTracker;
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;
 
+const TERM_TABLE_SIZE_MAX: usize = 1 << 22;
+
 pub(crate) struct Db {
     backend: Backend,
     path: PathBuf,
     troubles: StorageProblemTracker,
     pub(crate) counters: Counters,
+    /// Maximum pairs and stretches in one term table, because every change loads the whole table under the commit lock.
+    pub(crate) term_table_size_max: usize,
     /// Serialises read-modify-write commits; the back end orders the batches themselves.
     commit: Mutex<()>,
     /// Serialises [`Self::write_apart`].
@@ -87,6 +91,7 @@ impl Db {
             path: path.to_owned(),
             troubles: StorageProblemTracker::default(),
             counters: Counters::default(),
+            term_table_size_max: TERM_TABLE_SIZE_MAX,
             commit: Mutex::default(),
             apart: Mutex::default(),
             chunk_usage: Mutex::default(),

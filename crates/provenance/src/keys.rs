@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use cresset_protocol::ids::{AudienceId, GrantSerial, LogId, UnixSeconds};
+use cresset_protocol::ids::{AudienceId, GrantSerial, LogId, SECONDS_PER_DAY, UnixSeconds};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
@@ -17,9 +17,9 @@ use crate::schema::{Cf, Key};
 pub(crate) mod private_rows;
 
 /// How long a hub encrypts under one audience key at most, in seconds.
-pub const AUDIENCE_LIFE_S: u64 = 86_400;
+pub const AUDIENCE_LIFE_S: u64 = SECONDS_PER_DAY;
 /// How long an audience key is kept after [`AUDIENCE_LIFE_S`] has passed, in seconds.
-pub const AUDIENCE_GRACE_S: u64 = 7 * 86_400;
+pub const AUDIENCE_GRACE_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// The metadata of an audience key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

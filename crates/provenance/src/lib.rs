@@ -9,6 +9,25 @@
 //!
 //! This crate does not verify peers' data (`cresset_protocol` does that first), apply policy, talk to peers or parse CTI. Its
 //! public interface exposes no RocksDB or PostgreSQL client type.
+//!
+//! # Example
+//!
+//! Create a store, and keep a connector's position across a restart.
+//!
+//! ```
+//! use cresset_provenance::{Store, StoreOptions};
+//!
+//! let directory = tempfile::tempdir()?;
+//! let path = directory.path().join("db");
+//!
+//! let store = Store::create(&path, &StoreOptions::default())?;
+//! store.cursors.set_cursor("example/position", &42_u64.to_be_bytes())?;
+//! drop(store);
+//!
+//! let store = Store::open(&path, &StoreOptions::default())?;
+//! assert_eq!(store.cursors.number("example/position")?, Some(42));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

@@ -8,6 +8,25 @@
 //!
 //! Deliberately absent: knowledge of logs, rosters and envelopes; certificates; asynchronous code (a token call blocks,
 //! so callers use a bounded pool of threads); encryption keys, which live in `cresset-crypto` and are only wrapped here.
+//!
+//! # Example
+//!
+//! Generate a key and sign with it. A [`Pkcs11KeyStore`] takes the same calls.
+//!
+//! ```
+//! use cresset_crypto::Verifier;
+//! use cresset_protocol::signing::SignatureVerifier;
+//! use cresset_token::{FileKeyStore, KeyName, KeyStore};
+//!
+//! let directory = tempfile::tempdir()?;
+//! let keys = FileKeyStore::open(directory.path().join("keys"))?;
+//! let name = KeyName::new("example")?;
+//!
+//! let public_key = keys.generate_p384(&name)?;
+//! let signature = keys.sign_p384(&name, b"checkpoint")?;
+//! assert!(Verifier.verify_p384(&public_key, b"checkpoint", &signature));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

@@ -1,6 +1,7 @@
 //! The plan of a ceremony: what was agreed before any key is made. A short TOML file.
 
 use cresset_protocol::domain;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_LIFETIME_SECONDS_MAX};
 use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::roster::WIRE_VERSIONS;
@@ -8,7 +9,6 @@ use cresset_protocol::membership::syntax::{is_name, is_role};
 use serde::{Deserialize, Serialize};
 
 use super::step::TranscriptDigest;
-use crate::clock::DAY;
 use crate::error::CeremonyError;
 
 pub(crate) const ROOT: &str = "root";
@@ -74,7 +74,7 @@ impl CeremonyPlan {
             return invalid("quorum (must be a majority of the officers)", &quorum.to_string());
         }
 
-        if file.days == 0 || file.days.saturating_mul(DAY) > ROSTER_LIFETIME_SECONDS_MAX {
+        if file.days == 0 || file.days.saturating_mul(SECONDS_PER_DAY) > ROSTER_LIFETIME_SECONDS_MAX {
             return invalid("validity in days", &file.days.to_string());
         }
         let renewal = match &file.desk {

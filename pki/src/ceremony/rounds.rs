@@ -3,7 +3,7 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest};
@@ -17,7 +17,6 @@ use sha2::{Digest, Sha256};
 use super::plan::{CeremonyPlan, ISSUING, ROOT};
 use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, head_after};
 use crate::certificate::{check_issued, parse, public_key};
-use crate::clock::DAY;
 use crate::error::CeremonyError;
 
 /// Every officer and the issuing CA have made their keys.
@@ -79,7 +78,7 @@ impl CeremonyKeys {
             consortium: None,
             predecessors: Vec::new(),
             issued,
-            expires: UnixSeconds(issued.0.saturating_add(self.plan.days.saturating_mul(DAY))),
+            expires: UnixSeconds(issued.0.saturating_add(self.plan.days.saturating_mul(SECONDS_PER_DAY))),
             officers: self.officers.clone(),
             quorum: self.plan.quorum,
             suites: vec![Suite::Hybrid2026],

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{RosterVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::welcome::CertificateDer;
@@ -18,7 +18,7 @@ use x509_cert::der::Encode;
 
 use super::rosters::RosterStore;
 use crate::certificate::{CertificateError, check_issued, not_after, public_key};
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::crl;
 use crate::error::{PkiError, Result};
 use crate::issue::{self, CertificateApplicant};
@@ -26,7 +26,7 @@ use crate::issuing::IssuingAuthority;
 use crate::keyholder::Keyholder;
 
 /// Minimum interval between new certificates for a key. Repeated requests get the same certificate.
-const REISSUE_SECONDS: u64 = DAY;
+const REISSUE_SECONDS: u64 = SECONDS_PER_DAY;
 
 pub(super) struct IssuingService {
     holder: Keyholder,

@@ -1,6 +1,6 @@
 //! The two steps that need a root's token: the new root's offer, and the old root's handover.
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::root_handover::{CaCertificates, HandoverTerms, RootHandover};
 use cresset_protocol::signing::P384PublicKey;
@@ -8,7 +8,7 @@ use cresset_token::{KeyName, KeyStoreError};
 
 use super::review::{check_offer, key_of};
 use crate::authority::{AuthorityKey, ROOT_KEY, issuing_certificate, root_certificate};
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::newest;
@@ -51,7 +51,7 @@ pub(crate) fn sign(
     if held_key(holder)? != Some(key_of(&old.root)?) {
         return Err(PkiError::WrongAuthority("root"));
     }
-    let expires = UnixSeconds(clock::now().0.saturating_add(HANDOVER_DAYS * DAY));
+    let expires = UnixSeconds(clock::now().0.saturating_add(HANDOVER_DAYS * SECONDS_PER_DAY));
     let terms = HandoverTerms { old, new, expires };
     let message = terms.signing_bytes(&chain.effective().consortium());
     let signature = holder.store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;

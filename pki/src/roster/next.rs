@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::manifest::EndReason;
@@ -27,7 +27,7 @@ use super::hubs::find;
 use super::inspect::destruction_words;
 use super::{changes, extensions, groups, officers, place};
 use crate::applicant::Applicant;
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
@@ -36,7 +36,11 @@ use crate::{files, membership, packet, policy};
 /// Drafts the next roster version with unchanged content, valid from now for `days`.
 pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
     let issued = clock::now();
-    RosterBody { issued, expires: UnixSeconds(issued.0.saturating_add(days.saturating_mul(DAY))), ..chain.draft() }
+    RosterBody {
+        issued,
+        expires: UnixSeconds(issued.0.saturating_add(days.saturating_mul(SECONDS_PER_DAY))),
+        ..chain.draft()
+    }
 }
 
 /// Encrypts the sharing groups, unchanged, for the members of a new body.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use cresset_federation::{Partner, PartnerLinkKind, Partners, PartnersError};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::marking::Tlp;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::arguments::PartnerChanges;
 use super::hubs::find;
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::request::split_pair;
 use crate::{files, membership};
@@ -105,16 +105,14 @@ fn hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind
 }
 
 fn parse_ceiling(text: &str) -> Result<Tlp> {
-    let word = text.to_ascii_uppercase().replace('-', "+");
-    let fits = |tlp: &Tlp| tlp.label() == word || tlp.label().strip_prefix("TLP:") == Some(word.as_str());
     let what = "ceiling (clear, green, amber or amber+strict)";
-    Tlp::ALL.into_iter().find(fits).ok_or_else(|| PkiError::bad_value(what, text))
+    Tlp::from_user_input(text).ok_or_else(|| PkiError::bad_value(what, text))
 }
 
 /// Parses a date, and returns the first second after that day.
 fn parse_last_day(text: &str) -> Result<UnixSeconds> {
     let bad = |_| PkiError::bad_value("last day of an agreement (YYYY-MM-DD)", text);
-    clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(DAY))).map_err(bad)
+    clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(SECONDS_PER_DAY))).map_err(bad)
 }
 
 fn parse_sender(text: &str) -> Result<Option<HubId>> {

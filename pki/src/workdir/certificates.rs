@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cresset_cli::FileKind;
 use cresset_cli::deadlines::DeadlineKind;
-use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
+use cresset_protocol::ids::{SECONDS_PER_DAY, SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::root_handover::CaCertificates;
@@ -20,7 +20,7 @@ use super::Workdir;
 use super::inbox::Inbox;
 use crate::ceremony::ISSUING_FILE;
 use crate::certificate::{CertificateError, check_issued, check_request, not_after, parse, parse_pem, public_key};
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::files;
 use crate::issuing::{self, PEM_BYTES_MAX};
@@ -141,7 +141,7 @@ fn find_newest_issuing<'a>(offered: &'a [Certificate], root: &Certificate) -> Op
 
 /// Whether `end` has passed, or is less than `days` away.
 pub(super) fn is_within(end: UnixSeconds, days: u64) -> bool {
-    end.0 < clock::now().0.saturating_add(days * DAY)
+    end.0 < clock::now().0.saturating_add(days * SECONDS_PER_DAY)
 }
 
 pub(super) fn pem(certificate: &Certificate) -> Result<Vec<u8>> {

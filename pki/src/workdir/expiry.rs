@@ -1,7 +1,7 @@
 //! Collects expiry dates from the key holder's files.
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 
 use super::Workdir;
 use super::certificates::HUB_RENEWAL_DAYS;
@@ -9,14 +9,13 @@ use super::state::ConsortiumState;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::ISSUING;
 use crate::certificate::{not_after, parse_crl};
-use crate::clock::DAY;
 use crate::issuing::PEM_BYTES_MAX;
 use crate::{clock, crl, files};
 
 /// One row of the list of dates.
 pub(super) fn line(deadline: &Deadline, now: UnixSeconds) -> String {
     let when = match deadline.at.checked_sub(now.0) {
-        Some(left) => format!("in {} days", left / DAY),
+        Some(left) => format!("in {} days", left / SECONDS_PER_DAY),
         None => "OVERDUE".to_owned(),
     };
     format!("  {}  {when:<12}  {}", clock::date(UnixSeconds(deadline.at)), deadline.what())
@@ -76,7 +75,7 @@ pub(super) fn warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String
     let mut warnings: Vec<_> = all(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
 
     // A hub's first certificate is no older than its admission.
-    let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * DAY);
+    let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * SECONDS_PER_DAY);
     let earlier = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last();
     let roster = state.roster();
     let established = roster.active_hubs().filter(|hub| earlier.is_some_and(|old| old.hub(&hub.id).is_some()));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::root_handover::RootHandover;
@@ -11,14 +11,14 @@ use data_encoding::HEXLOWER;
 
 use super::open_items::PendingRosterProposal;
 use super::state::ConsortiumState;
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::roster::extensions::{ExtensionChanges, encode_with};
 use crate::{consent, root, roster};
 
 /// Time until new log keys take over; the default of `roster next --changeover`.
-const CHANGEOVER_SECONDS: u64 = 7 * DAY;
+const CHANGEOVER_SECONDS: u64 = 7 * SECONDS_PER_DAY;
 
 /// Returns an unsigned proposal, or `None` if nothing calls for one. Asks the officer to confirm each request for new keys.
 pub(super) fn draft(
@@ -52,8 +52,8 @@ pub(super) fn draft(
     let mut extensions = ExtensionChanges { root, ..Default::default() };
     // The first hubs of a consortium have nothing to catch up on.
     if history_days > 0 && !current.hubs().is_empty() {
-        let first_day = (builder.body.issued.0 / DAY).saturating_sub(history_days.into());
-        extensions.history_from = Some(UnixSeconds(first_day * DAY));
+        let first_day = (builder.body.issued.0 / SECONDS_PER_DAY).saturating_sub(history_days.into());
+        extensions.history_from = Some(UnixSeconds(first_day * SECONDS_PER_DAY));
     }
 
     let bytes = encode_with(chain, &builder.body, &extensions)?;

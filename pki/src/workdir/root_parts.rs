@@ -2,6 +2,7 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
@@ -10,7 +11,7 @@ use cresset_protocol::membership::verify::RosterError;
 use super::certificates::KnownCertificates;
 use super::inbox::{Inbox, Origin, printable};
 use crate::certificate::parse;
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::files;
 use crate::root::review::{check_offer, is_retired, key_of, parse_handover, parse_offer};
@@ -116,7 +117,7 @@ impl RootReplacement {
         }
 
         let created = parse(&offer.root)?.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
-        if created.saturating_add(OFFER_DAYS * DAY) < clock::now().0 {
+        if created.saturating_add(OFFER_DAYS * SECONDS_PER_DAY) < clock::now().0 {
             return Err(PkiError::RootOfferExpired);
         }
         if self.offers.len() == OFFERS_MAX {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_cli::deadlines::DeadlineKind;
 use cresset_crypto::encryption_key_id;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::packet::{Packet, PartKind};
@@ -22,7 +23,7 @@ use super::root_parts::RootReplacement;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, public_key};
-use crate::clock::{self, DAY};
+use crate::clock;
 use crate::error::Result;
 use crate::{files, issue, packet};
 
@@ -51,7 +52,7 @@ impl ConsortiumState {
     /// Whether the roster should be renewed. A version that was made short-lived on purpose is not due from its first day.
     pub(super) fn is_roster_due(&self) -> bool {
         let roster = self.roster();
-        let lifetime_days = roster.body().expires.0.saturating_sub(roster.body().issued.0) / DAY;
+        let lifetime_days = roster.body().expires.0.saturating_sub(roster.body().issued.0) / SECONDS_PER_DAY;
         is_within(roster.body().expires, ROSTER_RENEWAL_DAYS.min(lifetime_days / 2))
     }
 
@@ -59,7 +60,7 @@ impl ConsortiumState {
     pub(super) fn requested_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
         let (key, not_before) = self.pending.certificate_request(hub)?;
         if let Some(certificate) = self.certificates.hubs.get(&p384_spki_digest(key)) {
-            let issued = not_after(certificate).0.saturating_sub(HUB_DAYS * DAY);
+            let issued = not_after(certificate).0.saturating_sub(HUB_DAYS * SECONDS_PER_DAY);
             if issued.saturating_add(CLOCK_SKEW_SECONDS_MAX) >= not_before.0 {
                 return None;
             }

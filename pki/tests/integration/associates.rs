@@ -4,14 +4,14 @@ use std::fs;
 
 use cresset_crypto::{EncryptionKeyPair, hpke_seal};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, HubId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::associate::{AssociateRequest, AssociateRole};
 use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, SealedContactDirectory};
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::suite::Suite;
 
-use crate::support::{Consortium, DAY, now};
+use crate::support::{Consortium, now};
 
 fn contains(text: &str, expected: &[&str]) {
     for part in expected {
@@ -141,7 +141,7 @@ fn hostile_requests_and_rosters_are_refused() {
     changed("an officer's name", &|request| request.name = "officer-1".to_owned(), "already used by an officer");
     changed("a person's name", &|request| request.name = "Jo Doe".to_owned(), "invalid associate name");
     changed("no mandate", &|request| request.evidence.clear(), "`mandate` is missing");
-    changed("expired", &|request| request.created = UnixSeconds(now().0 - 14 * DAY), "older than 14 days");
+    changed("expired", &|request| request.created = UnixSeconds(now().0 - 14 * SECONDS_PER_DAY), "older than 14 days");
     changed("from the future", &|request| request.created = UnixSeconds(now().0 + 3_600), "dated in the future");
     let chain = fs::read(consortium.path("public/roster.cbor")).unwrap();
     let bytes = good.to_bytes();

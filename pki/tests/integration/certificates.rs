@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::welcome::CertificateDer;
@@ -170,7 +170,7 @@ fn the_desk_serves_active_hubs_only() {
     let mut forged = renewal(&hubs[0], now());
     forged.possession = renewal(&hubs[1], now()).possession;
     assert_eq!(desk.certificates(&forged).0, 403);
-    assert_eq!(desk.certificates(&renewal(&hubs[0], UnixSeconds(now().0 - 15 * crate::support::DAY))).0, 403);
+    assert_eq!(desk.certificates(&renewal(&hubs[0], UnixSeconds(now().0 - 15 * SECONDS_PER_DAY))).0, 403);
     assert_eq!(desk.ask("POST", "/v1/certificate", b"none").0, 403);
     assert_eq!(desk.ask("POST", "/v1/certificate", &vec![0; 1 << 20]).0, 400);
     assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 200);

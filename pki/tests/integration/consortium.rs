@@ -5,6 +5,7 @@ use std::fs;
 use cresset_crypto::group::open_group_document;
 use cresset_crypto::{EncryptionKeyPair, Verifier, hpke_open};
 use cresset_protocol::codec;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::group::StanzaRecipient;
 use cresset_protocol::membership::roster::{HubStatus, RosterBody, SignedRoster};
@@ -236,7 +237,7 @@ fn every_wrong_step_is_refused() {
     let with_rejection =
         "roster next --request AT.request --approval AT.approval-1 --approval AT.approval-2 --approval AT.reject -o x";
     refuse(with_rejection, 9, "has rejected the request");
-    let old = consortium.hub("BE", cresset_protocol::ids::UnixSeconds(now().0 - 15 * crate::support::DAY));
+    let old = consortium.hub("BE", cresset_protocol::ids::UnixSeconds(now().0 - 15 * SECONDS_PER_DAY));
     consortium.write_request(&old, "old.request");
     refuse("review old.request", 9, "older than 14 days");
     let mut swapped = consortium.hub("FI", now());

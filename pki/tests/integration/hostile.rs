@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::fs;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::RosterFile;
@@ -19,7 +19,7 @@ use x509_cert::der::asn1::{Any, SetOfVec};
 use x509_cert::der::oid::ObjectIdentifier;
 
 use crate::support::forger::renamed;
-use crate::support::{Consortium, DAY, Hub, now, with_manifest};
+use crate::support::{Consortium, Hub, now, with_manifest};
 
 /// Asserts and counts rejections of crafted files.
 struct RejectionHarness {
@@ -82,7 +82,7 @@ fn requests_by_form(court: &RejectionHarness, hub: &Hub) {
             body.encryption_keys[0].active_from = UnixSeconds(1);
         }
     };
-    refuse("expired", &dated(now().0 - 14 * DAY), "older than 14 days");
+    refuse("expired", &dated(now().0 - 14 * SECONDS_PER_DAY), "older than 14 days");
     refuse("from the future", &dated(now().0 + 3_600), "dated in the future");
     refuse("no designation act", &|body| body.evidence[0].kind = "letter".to_owned(), "`designation-act` is missing");
     refuse("no evidence", &|body| body.evidence.clear(), "`designation-act` is missing");
@@ -265,8 +265,8 @@ fn bodies(court: &RejectionHarness) {
     refuse("foreign consortium", &|body| body.consortium = Some(ConsortiumId([1; 32])), "roster of consortium 0101");
     refuse("another nonce", &|body| body.nonce = [1; 32], "forbidden change: nonce");
     refuse("from the future", &|body| body.issued.0 += 3_600, "dated in the future");
-    refuse("issued before the last", &|body| body.issued.0 -= DAY, "an earlier time of issue");
-    refuse("lives too long", &|body| body.expires.0 += 400 * DAY, "within 400 days");
+    refuse("issued before the last", &|body| body.issued.0 -= SECONDS_PER_DAY, "an earlier time of issue");
+    refuse("lives too long", &|body| body.expires.0 += 400 * SECONDS_PER_DAY, "within 400 days");
     refuse("one officer decides", &|body| body.quorum = 1, "a quorum of 1 is not a majority of 3 officers");
     refuse("officers out of order", &|body| body.officers.reverse(), "officers are not sorted");
     let same = |body: &mut RosterBody| body.officers[1].keys = body.officers[0].keys.clone();

@@ -9,7 +9,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::ids::{ConsortiumId, SECONDS_PER_DAY};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::approval::ApprovalVerdict;
 use cresset_protocol::membership::enrolment::EnrolmentBody;
@@ -18,7 +18,7 @@ use cresset_token::FileKeyStore;
 use cresset_token::csr::{HubKeyNames, prove_possession};
 
 use crate::support::forger::renamed;
-use crate::support::{Consortium, DAY, now};
+use crate::support::{Consortium, now};
 
 const STEPS_PER_WORLD: usize = 120;
 const COUNTRIES: [&str; 4] = ["AT", "EE", "FI", "LU"];
@@ -204,7 +204,7 @@ impl World {
         let flaw = self.below(18);
         match flaw {
             0 => body.consortium = ConsortiumId([1; 32]),
-            1 => body.created.0 -= 14 * DAY,
+            1 => body.created.0 -= 14 * SECONDS_PER_DAY,
             2 => body.created.0 += 3_600,
             3 => body.evidence.clear(),
             4 => body.csr.truncate(99),

@@ -3,7 +3,7 @@
 use std::fs;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Binding, LeafIndex, NodeHash, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{Binding, LeafIndex, NodeHash, SECONDS_PER_DAY, TreeSize, UnixSeconds};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::log::kinds::KindTag;
@@ -20,11 +20,11 @@ use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;
 use cresset_token::csr::HubKeyNames;
 
-use crate::support::{Consortium, DAY, Hub, now};
+use crate::support::{Consortium, Hub, now};
 
 fn enrolled_yesterday() -> (Consortium, Hub) {
     let consortium = Consortium::found();
-    let hub = consortium.hub("PT", UnixSeconds(now().0 - DAY));
+    let hub = consortium.hub("PT", UnixSeconds(now().0 - SECONDS_PER_DAY));
     consortium.write_request(&hub, "PT.request");
     consortium.next(&consortium.approve("PT"));
     (consortium, hub)
@@ -86,7 +86,7 @@ fn a_departure_keeps_the_last_checkpoint_valid() {
 #[test]
 fn a_departure_from_the_future_is_refused() {
     let (consortium, hub) = enrolled_yesterday();
-    write_departure(&consortium, &hub, UnixSeconds(now().0 + DAY));
+    write_departure(&consortium, &hub, UnixSeconds(now().0 + SECONDS_PER_DAY));
     let refusal = consortium.on_chain("roster next --left departure -o refused.body", 9);
     assert!(refusal.contains("correct this machine's clock"), "{refusal}");
     assert!(!consortium.path("refused.body").exists());

@@ -3,6 +3,7 @@
 use std::fs;
 
 use cresset_protocol::codec;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalPossession, RenewalRequest};
@@ -12,7 +13,7 @@ use cresset_token::{KeyName, KeyStore};
 use data_encoding::HEXLOWER;
 
 use crate::support::machines::{Machines, PLAN};
-use crate::support::{DAY, Hub, now};
+use crate::support::{Hub, now};
 
 #[track_caller]
 fn says(text: &str, expected: &str) {
@@ -85,7 +86,10 @@ fn each_task_takes_the_documented_number_of_commands_and_files() {
     let roster = machines.hub_imports().effective();
     assert_eq!(machines.take_counts(), (7, 6), "join");
     says(&shown, "history for EE ee.hub.example");
-    assert_eq!((roster.body().issued.0 - roster.extensions().history_from(&second.body.hub).unwrap().0) / DAY, 90);
+    assert_eq!(
+        (roster.body().issued.0 - roster.extensions().history_from(&second.body.hub).unwrap().0) / SECONDS_PER_DAY,
+        90
+    );
     assert_eq!(roster.extensions().renewal, Some(CertificateRenewal::Manual));
 
     let next = KeyName::new("next-tls").unwrap();
@@ -116,7 +120,7 @@ fn each_task_takes_the_documented_number_of_commands_and_files() {
         machines.run(author, "continue");
         machines.pass(other, "continue");
         assert_eq!(machines.next_reader.as_deref(), Some("any hub"));
-        assert!(machines.hub_imports().effective().body().expires.0 > machines.now().0 + 364 * DAY);
+        assert!(machines.hub_imports().effective().body().expires.0 > machines.now().0 + 364 * SECONDS_PER_DAY);
         assert_eq!(machines.take_counts(), (3, 2), "renew the roster on day {day}");
     }
 }

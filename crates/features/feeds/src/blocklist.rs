@@ -100,9 +100,7 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
             return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
         }
 
-        // In a query string, `+` is a space.
-        let tlp_name = tlp.map(|name| name.replace(' ', "+"));
-        let tlp = options(tlp_name.as_deref(), None)?.label;
+        let tlp = options(tlp.as_deref(), None)?.label;
         let min_score = match min_score {
             Some(text) => detection::min_score(&text).map_err(HttpError::bad_request)?,
             None => 0,

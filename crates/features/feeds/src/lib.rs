@@ -28,6 +28,9 @@ pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, ListingStat
 pub use self::editions::config::ListSourceConfig;
 use self::editions::connector::ListConnector;
 
+/// A block list's pass over all objects records its progress after this many.
+const PASS_STEP: usize = 4_096;
+
 /// The routes below `/feeds/`.
 pub struct FeedsGateway {
     context: GatewayContext,
@@ -39,7 +42,12 @@ pub struct FeedsGateway {
 impl FeedsGateway {
     /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), block_lists: Arc::new(BlockLists::new(context)), connectors: Vec::new() }
+        Self::with_pass_step(context, PASS_STEP)
+    }
+
+    fn with_pass_step(context: &GatewayContext, pass_step: usize) -> Self {
+        let block_lists = Arc::new(BlockLists::new(context, pass_step));
+        Self { context: context.clone(), block_lists, connectors: Vec::new() }
     }
 
     /// Adds a connector for each `[[list]]` section.

@@ -100,8 +100,7 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let RuleSetParams { tlp, define, externals } =
         parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;
 
-    // In a query string, `+` is a space.
-    let ceiling = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label.unwrap_or(Tlp::Red);
+    let ceiling = options(tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
 

@@ -47,6 +47,7 @@ pub(crate) struct LakeJob {
     others: Vec<LakeConfig>,
     context: GatewayContext,
     log: Arc<LocalLog>,
+    part_weight: u64,
     /// The position of the last successful update, used to compute the backlog while the target is unreachable.
     positions: KeyValueStore,
     pub(crate) handle: ConnectorHandle,
@@ -83,6 +84,7 @@ impl LakeJob {
         log: &Arc<LocalLog>,
         config: &LakeConfig,
         others: &[LakeConfig],
+        part_weight: u64,
     ) -> Self {
         let schedule = ConnectorSchedule::every(config.every.max(1));
         Self {
@@ -90,6 +92,7 @@ impl LakeJob {
             others: others.to_vec(),
             context: context.clone(),
             log: log.clone(),
+            part_weight,
             positions: context.storage.key_values(Dataset::LakePositions),
             handle: ConnectorHandle::new(&context.hub, "lake", &config.name, ConnectorDirection::Push, schedule),
             summary: Mutex::default(),
@@ -141,6 +144,7 @@ impl LakeJob {
             content: self.config.content,
             origin: ExportTrigger::Configuration(&self.config.name),
             stop,
+            part_weight: self.part_weight,
         };
         let summary = exporter.update(&mut cache.memory, head)?;
 

@@ -15,10 +15,14 @@ use crate::export::{ExportCache, ExportTrigger, LakeExporter, LakeSummary};
 use crate::job::{LakeJob, LakeStatus};
 use crate::target::Directory;
 
+/// Capacity of a lake part, in units such as attributes. Bounds memory use, and the time to rewrite a part (about a second).
+const PART_WEIGHT: u64 = 100_000;
+
 /// Writes lakes. It has no HTTPS routes.
 pub struct LakeService {
     context: GatewayContext,
     log: Arc<LocalLog>,
+    part_weight: u64,
     pub(crate) jobs: Vec<Arc<LakeJob>>,
     /// Allows only one `cresset lake export` at a time.
     exporting: Mutex<()>,
@@ -42,12 +46,22 @@ impl LakeService {
     /// Creates the service, which writes nothing until [`run`](cresset_gateway::HubFeature::run). An invalid section is reported as
     /// a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
+        Self::with_part_weight(context, log, configs, PART_WEIGHT)
+    }
+
+    pub(crate) fn with_part_weight(
+        context: &GatewayContext,
+        log: &Arc<LocalLog>,
+        configs: &[LakeConfig],
+        part_weight: u64,
+    ) -> Self {
         let job = |(position, config)| {
-            Arc::new(LakeJob::new(context, log, config, configs.get(..position).unwrap_or_default()))
+            Arc::new(LakeJob::new(context, log, config, configs.get(..position).unwrap_or_default(), part_weight))
         };
         Self {
             context: context.clone(),
             log: log.clone(),
+            part_weight,
             jobs: configs.iter().enumerate().map(job).collect(),
             exporting: Mutex::new(()),
             stop: CancellationToken::new(),
@@ -84,6 +98,7 @@ impl LakeService {
             content: if request.training { LakeContent::Training } else { LakeContent::Tables },
             origin: ExportTrigger::Command,
             stop: &self.stop,
+            part_weight: self.part_weight,
         };
         Ok(exporter.update(&mut ExportCache::default(), self.context.access.feed_head()?)?)
     }

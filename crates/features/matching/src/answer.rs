@@ -7,9 +7,9 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_interop::matching::{
     EncodedGroupElement, LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason, answer_ids,
 };
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 
-use crate::records::{DAY_S, QueryDecision, QuotaUsage, ReceivedQueryRecord, written};
+use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, written};
 use crate::send::OutgoingMatchObject;
 use crate::service::{MatchingService, new_id};
 use crate::views::{ReceivedQuery, ReceivedState};
@@ -239,7 +239,7 @@ impl MatchingService {
 
     fn usage(&self, hub: &HubId) -> Result<QuotaUsage, ServiceError> {
         let hub = hub.to_string();
-        let day = self.now() / DAY_S;
+        let day = self.now() / SECONDS_PER_DAY;
         let stored = self.records.get(&format!("{hub}/{day}"))?;
         Ok(stored.unwrap_or(QuotaUsage { day, hub, elements: 0, refusals: 0 }))
     }

@@ -12,12 +12,12 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_interop::matching::MATCH_MEDIA_TYPE;
 use cresset_protocol::diagnostic::Diagnostic;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_tasks::block_in_place;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::records::{DAY_S, KEPT_S, QuotaUsage, ReceivedQueryRecord, SentQuery, removed};
+use crate::records::{KEPT_S, QuotaUsage, ReceivedQueryRecord, SentQuery, removed};
 use crate::service::{MatchingService, is_of_kind};
 use crate::{control, pages};
 
@@ -213,7 +213,7 @@ impl MatchingService {
 
         let mut changes = Vec::from_iter(sent.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(received.iter().filter(|query| is_old(query.at)).map(removed));
-        changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(DAY_S))).map(removed));
+        changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(SECONDS_PER_DAY))).map(removed));
         self.records.apply(changes)
     }
 }

@@ -8,11 +8,11 @@ use cresset_crypto::random_bytes;
 use cresset_hub::error::ServiceError;
 use cresset_interop::matching::{LIFETIME_S, MatchBody, TAGS_MAX, TAGS_MIN};
 use cresset_protocol::diagnostic::Problem;
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 
 use crate::config::MatchingConfig;
 use crate::oprf::OprfKey;
-use crate::records::{DAY_S, OfferRecord, removed};
+use crate::records::{OfferRecord, removed};
 use crate::secrets::new_seed;
 use crate::service::{MatchableCandidates, MatchingService, new_id};
 use crate::sources::OfferTags;
@@ -119,7 +119,7 @@ impl MatchingService {
     ) -> Result<bool, ServiceError> {
         let now = self.now();
         let age = self.now().abs_diff(offer.at);
-        if age >= DAY_S - SURVEY_EVERY_S {
+        if age >= SECONDS_PER_DAY - SURVEY_EVERY_S {
             return Ok(true);
         }
 
@@ -134,7 +134,7 @@ impl MatchingService {
         let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offer.newest);
 
         // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full offer a day.
-        let pause = DAY_S * offer.size as u64 / TAGS_MAX as u64;
+        let pause = SECONDS_PER_DAY * offer.size as u64 / TAGS_MAX as u64;
         Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
     }
 

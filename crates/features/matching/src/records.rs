@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::values::QueriedValue;
 
-pub(crate) const DAY_S: u64 = 86_400;
 /// How long results, and the list of other hubs' queries, are kept.
-pub(crate) const KEPT_S: u64 = 30 * DAY_S;
+pub(crate) const KEPT_S: u64 = 30 * SECONDS_PER_DAY;
 
 /// A row's name and its new value. `None` deletes the row.
 pub(crate) type RecordChange = (String, Option<Vec<u8>>);

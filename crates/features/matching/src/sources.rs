@@ -13,13 +13,12 @@ use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::of_unit_in;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY};
 use cresset_protocol::object::cti::{ObjectKind, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::UnitRole;
 
 use crate::oprf::OprfKey;
-use crate::records::DAY_S;
 use crate::service::{MatchableCandidates, MatchingService};
 use crate::values::{offered_key, tag};
 
@@ -105,7 +104,9 @@ impl MatchingService {
         // Do a full scan once a day, in case the clock went back or a publish was very slow.
         let now = self.now();
         let since = match candidates.scanned {
-            Some(last_scan) if last_scan / DAY_S == now / DAY_S => last_scan.min(now).saturating_sub(SCAN_OVERLAP_S),
+            Some(last_scan) if last_scan / SECONDS_PER_DAY == now / SECONDS_PER_DAY => {
+                last_scan.min(now).saturating_sub(SCAN_OVERLAP_S)
+            }
             _ => 0,
         };
 

@@ -1,6 +1,7 @@
 //! The notification channels of a hub.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_alerts::AlertService;
 use cresset_gateway::storage::KeyValueStore;
@@ -18,6 +19,9 @@ use crate::slot::ChannelSlot;
 use crate::sources::ChannelSourcesFactory;
 use crate::subscription::{SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
 
+/// How often overdue alerts and the hub's conditions are checked.
+const STATE_PERIOD: Duration = Duration::from_secs(10);
+
 /// All channels of a hub.
 pub struct Notifier {
     pub(crate) channels: Vec<Arc<ChannelSlot>>,
@@ -34,12 +38,22 @@ impl Notifier {
         conditions: Arc<dyn ConditionSource>,
         configs: &[ChannelConfig],
     ) -> Result<Self, StoreError> {
+        Self::with_state_period(context, alerts, conditions, configs, STATE_PERIOD)
+    }
+
+    pub(crate) fn with_state_period(
+        context: &GatewayContext,
+        alerts: Arc<AlertService>,
+        conditions: Arc<dyn ConditionSource>,
+        configs: &[ChannelConfig],
+        state_period: Duration,
+    ) -> Result<Self, StoreError> {
         let outside = configs.iter().filter(|config| config.is_outside());
         let outside = outside
             .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
 
-        let sources_factory = ChannelSourcesFactory { context: context.clone(), alerts, conditions };
+        let sources_factory = ChannelSourcesFactory { context: context.clone(), alerts, conditions, state_period };
         let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
         let open = |config: &ChannelConfig| {
             let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));

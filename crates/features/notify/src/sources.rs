@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, MessageEntry};
 use cresset_api::reading::internal_principal;
@@ -28,6 +29,8 @@ pub(crate) struct ChannelSources {
     pub(crate) alerts: Arc<AlertService>,
     pub(crate) concerns: ConcernService,
     pub(crate) conditions: Arc<dyn ConditionSource>,
+    /// How often overdue alerts and the hub's conditions are checked.
+    pub(crate) state_period: Duration,
     watched: Vec<String>,
     pub(crate) terms: Vec<Vec<SearchTerm>>,
     principal: Principal,
@@ -40,6 +43,8 @@ pub(crate) struct ChannelSourcesFactory {
     pub(crate) context: GatewayContext,
     pub(crate) alerts: Arc<AlertService>,
     pub(crate) conditions: Arc<dyn ConditionSource>,
+    /// How often overdue alerts and the hub's conditions are checked.
+    pub(crate) state_period: Duration,
 }
 
 impl ChannelSourcesFactory {
@@ -54,6 +59,7 @@ impl ChannelSourcesFactory {
             alerts: self.alerts.clone(),
             concerns: ConcernService::new(&self.context),
             conditions: self.conditions.clone(),
+            state_period: self.state_period,
             watched: config.watch.clone(),
             terms: config.watch.iter().map(|value| terms(value)).collect(),
             principal: internal_principal(&format!("notify/{}", config.name), client),

@@ -1,7 +1,7 @@
 //! What waits for whom, as the command and the console show it.
 
 use cresset_cli::deadlines::DeadlineKind;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::ENROLMENT_SECONDS_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::ApprovalVerdict;
@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::parts::OpenParts;
 use crate::verify::RequestSummary;
 
-const DAY_SECONDS: u64 = 86_400;
 const ISOLATED: &str = "this hub is connected to no other, so only officers who use this hub see what waits here";
 const RIVALS: &str =
     "there are rival proposals, and each officer can sign only one: the officers must agree on it first";
@@ -124,7 +123,7 @@ fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<
 
     // Any other change renews the roster too, so a renewal is listed only if nothing else is pending.
     let expires = roster.body().expires;
-    let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.notice_days() * DAY_SECONDS;
+    let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.notice_days() * SECONDS_PER_DAY;
     if is_due && items.iter().all(|item| item.who.is_empty()) && parts.proposals.is_empty() {
         items.push(WaitingItem {
             what: format!("Renewal of roster version {}", roster.version()),

@@ -9,7 +9,7 @@ use cresset_hub::lifecycle::renewal::request::{RenewalOptions, make};
 use cresset_hub::policy;
 use cresset_policy::{Layer, PolicyBundle};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Country, UnixSeconds};
+use cresset_protocol::ids::{Country, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::approval::{ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::associate::{AssociateRequest, AssociateRole, CheckedAssociate, MANDATE};
 use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
@@ -24,8 +24,6 @@ use cresset_ui::fixture::{Browser, account};
 
 use crate::parts::DECISIONS_PER_OFFICER_MAX;
 use crate::service::ProposalService;
-
-const DAY: u64 = 86_400;
 
 struct Bench {
     service: Arc<ProposalService>,
@@ -71,7 +69,7 @@ impl Bench {
 
     fn draft(&self) -> RosterBody {
         let draft = self.gateway.hub.services.log.membership.chain().draft();
-        RosterBody { issued: self.now(), expires: UnixSeconds(self.now().0 + 365 * DAY), ..draft }
+        RosterBody { issued: self.now(), expires: UnixSeconds(self.now().0 + 365 * SECONDS_PER_DAY), ..draft }
     }
 
     fn sign(&self, role: &str, message: &[u8]) -> OfficerSignatures {
@@ -112,7 +110,7 @@ impl Bench {
             reason: Some("checked".to_owned()),
             issued: self.now(),
             role: role.to_owned(),
-            vet_again: Some(UnixSeconds(self.now().0 + 365 * DAY)),
+            vet_again: Some(UnixSeconds(self.now().0 + 365 * SECONDS_PER_DAY)),
             evidence: Vec::new(),
         };
         let signatures = self.sign(role, &body.signing_bytes());
@@ -135,7 +133,7 @@ impl Bench {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     let mut bench = Bench::start().await;
-    bench.gateway.hub.pass(500 * DAY);
+    bench.gateway.hub.pass(500 * SECONDS_PER_DAY);
     assert_eq!(bench.service.overview().unwrap().waiting[0].state, "overdue: the roster has expired");
     let body = bench.draft();
     for _ in 0..2 {
@@ -144,7 +142,7 @@ async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     drop(bench.service);
     bench.gateway = bench.gateway.restart().await;
     bench.service = Arc::new(ProposalService::new(&bench.gateway.hub.services));
-    bench.gateway.hub.pass(30 * DAY);
+    bench.gateway.hub.pass(30 * SECONDS_PER_DAY);
     let overview = bench.service.overview().unwrap();
     assert_eq!(overview.roster_version, 2);
     assert_eq!(overview.waiting[0].who, ["officer-2", "officer-3"]);
@@ -181,7 +179,7 @@ async fn a_request_enters_with_an_approval_meets_an_earlier_rejection_and_expire
     bench.post(vec![request, bench.decision("officer-1", digest, ApprovalVerdict::Approve)]);
     assert_eq!(bench.service.overview().unwrap().waiting[0].state, "rejected by officer-3");
     let parts = bench.fetch();
-    bench.gateway.hub.pass(14 * DAY);
+    bench.gateway.hub.pass(14 * SECONDS_PER_DAY);
     assert_eq!((bench.post(parts).len(), bench.fetch().len()), (3, 0));
 }
 

@@ -10,7 +10,7 @@ use cresset_interop::Formats;
 use cresset_interop::blocklist::listed_tlp;
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_protocol::domain::NATIVE;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 
 use crate::config::SiemConfig;
@@ -18,14 +18,13 @@ use crate::ledger::ObjectDeliveryState;
 use crate::placement::{SlotPlacement, SlotsByPosition};
 use crate::record::{RecordIdentity, SiemIndicator, SiemRecord};
 
-const DAY_S: u64 = 86_400;
 /// Elastic's indicator-match rules ignore documents older than 30 days. Documents are resent after one to two times this many days,
 /// staggered by object, which leaves a two-week margin for outages.
 const REFRESH_DAYS: u64 = 7;
 /// Documents of version 0.2 lack `event.module`. They are refreshed by the first daily sweep, not all at once during the upgrade.
 const UPGRADE_REFRESH_S: u64 = 3_600;
 /// Withdrawing an object can lower the scores of others. Which ones is not tracked, so the daily sweep recomputes all scores.
-const RESCORE_S: u64 = DAY_S / 2;
+const RESCORE_S: u64 = SECONDS_PER_DAY / 2;
 
 /// Selects indicators as the block lists do.
 pub(crate) struct IndicatorSelector<'a> {
@@ -283,7 +282,7 @@ impl IndicatorSelector<'_> {
 /// When to resend an object's records. The day depends on its UUID, so that not all objects are resent at once.
 fn compute_next_refresh(object: &ObjectUuid, now: u64) -> u64 {
     let spread = u64::from(object.0.last().copied().unwrap_or(0)) % REFRESH_DAYS;
-    now + (REFRESH_DAYS + spread) * DAY_S
+    now + (REFRESH_DAYS + spread) * SECONDS_PER_DAY
 }
 
 fn digest(parts: &[&[u8]]) -> u64 {

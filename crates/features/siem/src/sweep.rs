@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cresset_hub::access::{ALL_OBJECTS, AccessService, ReadCheckpoint, Reader};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 
 use crate::ledger::StreamLedger;
@@ -15,7 +15,7 @@ const PAGE: usize = 512;
 const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MAX: Duration = Duration::from_secs(120);
 /// Timers beyond this horizon are not kept, because a daily pass sets them again.
-const HORIZON_S: u64 = 2 * 86_400;
+const HORIZON_S: u64 = 2 * SECONDS_PER_DAY;
 
 /// Schedules full passes and tracks their progress. Kept in memory only, so every start begins with a pass.
 #[derive(Default)]

@@ -6,6 +6,7 @@ use std::io::Read;
 use cresset_crypto::EncryptionKeyPair;
 use cresset_protocol::codec;
 use cresset_protocol::hash::sha256;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::ids::*;
 use cresset_protocol::log::checkpoint::{Checkpoint, Origin as LogName, SignedCheckpoint};
 use cresset_protocol::log::key_period::LogKeyPeriod;
@@ -27,7 +28,7 @@ use crate::{
 };
 
 pub(super) const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
-pub(super) const YEAR: u64 = 365 * 86_400;
+pub(super) const YEAR: u64 = 365 * SECONDS_PER_DAY;
 pub(super) const SOUTH: ReceivingHub = ReceivingHub { consortium: ConsortiumId([0x50; 32]), hub: HubId([0x51; 16]) };
 
 pub(super) struct KeyedHashes;

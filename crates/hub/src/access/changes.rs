@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
@@ -22,7 +22,7 @@ const NEWEST_PAGES_MAX: usize = 16;
 /// With more changes than this, a full reload is as cheap as an incremental one.
 const CHANGES_SINCE_MAX: usize = 100_000;
 /// Checkpoints expire after a day, so that caches pick up damage and repairs, which the change feed does not report.
-const CHECKPOINT_AGE_MAX_S: u64 = 86_400;
+const CHECKPOINT_AGE_MAX_S: u64 = SECONDS_PER_DAY;
 
 /// The state that a reader's results were derived from. Valid until the process ends; never to be served.
 #[derive(Clone)]

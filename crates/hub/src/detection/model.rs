@@ -5,7 +5,7 @@ pub const SCORE_MAX: u8 = 100;
 /// A minimum that keeps a network indicator of one source for 47 days after it was last reported or seen.
 pub const RECOMMENDED_MIN_SCORE: u8 = 30;
 
-const DAY_S: f64 = 86_400.0;
+const DAY_S: f64 = cresset_protocol::ids::SECONDS_PER_DAY as f64;
 /// What each further source that reports a value adds to its base score.
 const FURTHER_SOURCE_BONUS: f64 = 10.0;
 

@@ -2,13 +2,12 @@
 
 use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::*;
 use crate::access::Reporter;
 
-const DAY: u64 = 86_400;
 const START: u64 = 1_790_000_000;
 const ADDRESS: &str = "192.0.2.1";
 
@@ -33,7 +32,7 @@ fn report(indicator: &Indicator) -> IndicatorReport {
 }
 
 fn reported_on(day: u64) -> IndicatorReport {
-    let time = START + day * DAY;
+    let time = START + day * SECONDS_PER_DAY;
     IndicatorReport::of(&Indicator { modified: time, ..indicator(ADDRESS) }, UnixSeconds(time))
 }
 
@@ -43,11 +42,11 @@ fn by(hub: u8) -> Option<Reporter> {
 }
 
 fn of_one_hub(reports: &[IndicatorReport], day: u64) -> ValueAssessment {
-    assess(reports.iter().map(|report| (by(1), *report)), START + day * DAY)
+    assess(reports.iter().map(|report| (by(1), *report)), START + day * SECONDS_PER_DAY)
 }
 
 fn on(day: u64) -> u32 {
-    (START + day * DAY).try_into().unwrap()
+    (START + day * SECONDS_PER_DAY).try_into().unwrap()
 }
 
 #[test]
@@ -72,8 +71,8 @@ fn the_time_at_which_a_score_falls_below_a_minimum_is_known() {
 
 #[test]
 fn stated_validity_is_obeyed() {
-    let from = START + 10 * DAY;
-    let until = START + 20 * DAY;
+    let from = START + 10 * SECONDS_PER_DAY;
+    let until = START + 20 * SECONDS_PER_DAY;
     let limited = report(&Indicator { first_seen: Some(from), valid_until: Some(until), ..indicator(ADDRESS) });
     let states = [9, 10, 20].map(|day| of_one_hub(&[limited], day)).map(|it| (it.exclusion(0), it.changes_at(0)));
     let expected = [
@@ -89,9 +88,12 @@ fn stated_validity_is_obeyed() {
 #[test]
 fn a_stated_last_sighting_counts_unless_it_lies_ahead() {
     let last_seen = |time| of_one_hub(&[report(&Indicator { last_seen: Some(time), ..indicator(ADDRESS) })], 30);
-    assert_eq!((last_seen(START - 900 * DAY).recent, last_seen(START - 900 * DAY).score()), (START - 900 * DAY, 0));
+    assert_eq!(
+        (last_seen(START - 900 * SECONDS_PER_DAY).recent, last_seen(START - 900 * SECONDS_PER_DAY).score()),
+        (START - 900 * SECONDS_PER_DAY, 0)
+    );
     assert_eq!((last_seen(u64::MAX).recent, last_seen(u64::MAX).score()), (START, 40));
-    let old_edit = report(&Indicator { modified: START - 900 * DAY, ..indicator(ADDRESS) });
+    let old_edit = report(&Indicator { modified: START - 900 * SECONDS_PER_DAY, ..indicator(ADDRESS) });
     assert_eq!(of_one_hub(&[old_edit], 0).recent, START);
 }
 
@@ -102,7 +104,7 @@ fn further_sources_raise_the_score_and_sightings_renew_it() {
     assert_eq!(score(&[Some(1), Some(2), Some(2)]), 90);
     assert_eq!(score(&[Some(1), Some(2), Some(3), Some(4)]), 100);
     let stale = [(by(1), reported_on(0)), (by(2), reported_on(200))];
-    assert_eq!(assess(stale.into_iter(), START + 200 * DAY).hubs, 1);
+    assert_eq!(assess(stale.into_iter(), START + 200 * SECONDS_PER_DAY).hubs, 1);
     let sighted = reported_on(0).with(LatestSightingTimes { seen: on(100), ..LatestSightingTimes::default() });
     assert_eq!(of_one_hub(&[sighted], 130).score(), 40);
 }
@@ -128,15 +130,18 @@ fn no_later_report_or_sighting_lifts_a_false_positive() {
     let disputed = reported_on(0).with(LatestSightingTimes { false_positive: on(1), ..LatestSightingTimes::default() });
     let seen_elsewhere = reported_on(2).with(LatestSightingTimes { seen: on(3), ..LatestSightingTimes::default() });
     let state = of_one_hub(&[disputed, seen_elsewhere], 4);
-    assert_eq!((state.exclusion(0), state.score()), (Some(ExclusionReason::ReportedFalsePositive(START + DAY)), 0));
+    assert_eq!(
+        (state.exclusion(0), state.score()),
+        (Some(ExclusionReason::ReportedFalsePositive(START + SECONDS_PER_DAY)), 0)
+    );
 }
 
 #[test]
 fn an_expiry_sighting_ends_earlier_reports() {
     let ending = reported_on(0).with(LatestSightingTimes { expired: on(5), ..LatestSightingTimes::default() });
-    assert_eq!(of_one_hub(&[ending], 4).changes_at(0), Some(START + 5 * DAY));
+    assert_eq!(of_one_hub(&[ending], 4).changes_at(0), Some(START + 5 * SECONDS_PER_DAY));
     let ended = of_one_hub(&[ending, reported_on(1)], 5);
-    assert_eq!(ended.exclusion(0), Some(ExclusionReason::ReportedExpired(START + 5 * DAY)));
+    assert_eq!(ended.exclusion(0), Some(ExclusionReason::ReportedExpired(START + 5 * SECONDS_PER_DAY)));
     assert_eq!(of_one_hub(&[ending, reported_on(6)], 6).exclusion(0), None);
 }
 

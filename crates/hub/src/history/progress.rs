@@ -1,6 +1,6 @@
 //! The progress of history, as operators see it at both ends.
 
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use crate::log::LocalLog;
 use crate::membership::MembershipSnapshot;
 
 /// How long after its last arrival received history counts as recent.
-const RECENT_SECONDS: u64 = 86_400;
+const RECENT_SECONDS: u64 = SECONDS_PER_DAY;
 
 crate::states! {
     /// How far the history for one hub is.

@@ -272,10 +272,10 @@ fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verified
     };
 
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
+    // Only a private leaf is delivered directly. An announced envelope is relayed, whatever its header says.
+    let is_direct = leaf.kind == LeafKind::Private;
     let context = DecisionContext {
         own_groups: snapshot.groups_of(this_hub),
-        // Only a private leaf is delivered directly. An announced envelope is relayed, whatever its header says.
-        direct: leaf.kind == LeafKind::Private,
         owner: true,
         own_hub: Some(ingest.me),
         object: ObjectFacts {
@@ -285,7 +285,7 @@ fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verified
             // The leaf is covered by its owner's verified checkpoint; other hubs witness it only later.
             anchoring: Some(Anchoring::Signed),
         },
-        ..DecisionContext::new(ingest.log.now(), this_hub.country)
+        ..DecisionContext::new(ingest.log.now(), this_hub.country).with_direct_delivery(is_direct)
     };
 
     ask(schema, &ingest.policy.current(), view.units(), &principal, &context)

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{LeafIndex, NodeHash, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{LeafIndex, NodeHash, SECONDS_PER_DAY, TreeSize, UnixSeconds};
 use cresset_protocol::limits::{BACKUP_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::backup::BackedUpLeaf;
 use cresset_protocol::log::record::{AuditPart, Opening};
@@ -20,7 +20,7 @@ const ROWS_MAX: usize = 1_024;
 /// Small batches share a row up to this size.
 const SHARED_ROW_BYTES_MAX: usize = 64 << 10;
 /// How long an opening is kept whose leaf is not in the log: its append may be queued, refused or lost.
-const UNLOGGED_SECONDS_MAX: u64 = 86_400;
+const UNLOGGED_SECONDS_MAX: u64 = SECONDS_PER_DAY;
 /// A hub with this many unacknowledged deliveries is not relied on for backups.
 const DELIVERIES_MAX: usize = 4_096;
 

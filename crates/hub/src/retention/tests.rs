@@ -1,5 +1,6 @@
 //! Tests the retention task in a test hub with a manual clock.
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde_json::{Value, json};
 
 use super::*;
@@ -10,8 +11,6 @@ use crate::publish::request::PublishQuery;
 use crate::publish::versions::history::PublishedVersion;
 use crate::startup::fixture::TestHub;
 use crate::text::time;
-
-const DAY: u64 = 86_400;
 
 fn uuid(number: u8) -> ObjectUuid {
     ObjectUuid([number; 16])
@@ -48,8 +47,10 @@ async fn until(condition: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publisher_sets_the_time_by_option_tag_or_class() {
-    let hub =
-        TestHub::start(|config| config.publish.retention = [("short".to_owned(), RetentionPeriod(DAY))].into()).await;
+    let hub = TestHub::start(|config| {
+        config.publish.retention = [("short".to_owned(), RetentionPeriod(SECONDS_PER_DAY))].into()
+    })
+    .await;
     let now = hub.services.log.now().0;
     let with_class = |class: &str| PublishQuery { retention: Some(class.to_owned()), ..PublishQuery::default() };
     let with_time = |time: String| PublishQuery { destroy_by: Some(time), ..PublishQuery::default() };
@@ -62,7 +63,7 @@ async fn a_publisher_sets_the_time_by_option_tag_or_class() {
     hub.pass(60);
     cresset_tasks::block_in_place(|| queue::pass(&hub.services.publisher)).unwrap();
     publish(&hub, &event(2, 10, "x"), PublishQuery { to: Some("LU".into()), ..with_class("3d") }).await.unwrap();
-    for (number, seconds) in [(1, 500), (2, 3 * DAY), (3, DAY), (4, DAY)] {
+    for (number, seconds) in [(1, 500), (2, 3 * SECONDS_PER_DAY), (3, SECONDS_PER_DAY), (4, SECONDS_PER_DAY)] {
         let times: BTreeSet<_> = records(&hub, number).iter().map(|record| record.retain_until).collect();
         assert_eq!(times, [Some(UnixSeconds(now + seconds))].into(), "{number}");
     }

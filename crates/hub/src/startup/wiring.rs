@@ -8,6 +8,7 @@ use cresset_network::NetworkHandle;
 use cresset_network::transport::Clock;
 use cresset_policy::detectors::{Detectors, PseudonymKey};
 use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_provenance::{Store, WriterEvent};
 use cresset_token::KeyStore;
@@ -32,8 +33,8 @@ use crate::log::urgency::UrgentWorkTracker;
 use crate::membership::first_contact::FirstContactCheck;
 use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
-use crate::publish::{Publisher, PublisherParts};
 use crate::publish::secrets::PublishSecrets;
+use crate::publish::{Publisher, PublisherParts};
 use crate::review::quality::QualityChecks;
 use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
@@ -44,7 +45,6 @@ use crate::suppression::{SuppressionKey, SuppressionService};
 use crate::sync::{ReplicationStatus, Replicator, SeenCheckpoint};
 use crate::withdrawal::Withdrawals;
 
-const DAY_S: u64 = 86_400;
 /// Capacity of the channel to the announcer; the writer thread blocks when it is full.
 const WRITER_EVENTS_MAX: usize = 1_024;
 /// Capacity of the channel for checkpoints that arrive with direct deliveries. Excess ones are dropped; regular sync covers them.
@@ -214,7 +214,7 @@ fn build_ingest(
         policy: publisher.policy().clone(),
         catalog: publisher.catalog().clone(),
         review: publisher.review().clone(),
-        relay_retention_s: u64::from(config.storage.relay_retention_days) * DAY_S,
+        relay_retention_s: u64::from(config.storage.relay_retention_days) * SECONDS_PER_DAY,
         suppressions: publisher.suppressions().clone(),
         withdrawals: withdrawals.clone(),
         intake: subjects.intake.clone(),

@@ -11,7 +11,7 @@ use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::{DirectRecipients, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::RelayScope;
-use cresset_protocol::ids::{HeaderDigest, HubId, LogId, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, HubId, LogId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::membership::contacts::ContactsShare;
@@ -37,7 +37,7 @@ const ENVELOPES_UNASKED_MAX: usize = 256;
 /// How often to check, without a notification, whether a hub lacks this hub's contact card.
 const LOOK_PERIOD: Duration = Duration::from_secs(60);
 /// A contact card is resent after this time, so that a hub that lost its disk gets it back.
-const RESEND_SECONDS: u64 = 30 * 86_400;
+const RESEND_SECONDS: u64 = 30 * SECONDS_PER_DAY;
 /// A contact card that is not resent within this time is destroyed, so that a removed hub forgets it without being told.
 const CARD_LIFE_SECONDS: u64 = 2 * RESEND_SECONDS;
 /// Hubs that share one envelope. Each stanza is as long as a short card, and every recipient gets all of them.

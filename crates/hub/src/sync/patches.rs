@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_network::{RequestError, RequestRejection, ViewRequest};
-use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
+use cresset_protocol::ids::{HubId, LogId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
@@ -38,7 +38,7 @@ const GRACE_S: u64 = 600;
 const SHORT_PAUSE_S_MAX: u64 = 10;
 const LONG_PAUSE_S_MAX: u64 = 3_600;
 /// How long an origin that refuses is asked again.
-const REFUSED_S_MAX: u64 = 30 * 86_400;
+const REFUSED_S_MAX: u64 = 30 * SECONDS_PER_DAY;
 
 /// Why a patch keeps waiting. Operators read these texts.
 #[derive(Debug, Error)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::annotation::is_annotation;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
@@ -34,7 +34,7 @@ const REWOUND: &str = "withdrawal/cascade-rewound";
 const EARLY: &str = "withdrawal/cascade-early/";
 /// How many of those are examined in a round for each log, and for how long. After that, only their owner takes them back.
 const EARLY_PER_LOG_MAX: usize = 256;
-const EARLY_WAIT_S: u64 = 7 * 86_400;
+const EARLY_WAIT_S: u64 = 7 * SECONDS_PER_DAY;
 /// Openings at most this far apart in a log are prefetched as one range.
 const PREFETCH_GAP_MAX: u64 = 8;
 /// Lets changes gather, so that a bulk import is examined in pages.

@@ -1,6 +1,6 @@
 //! The limit on withdrawals, so that a stolen key cannot have every hub delete what it holds.
 
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 use super::{Class, WithdrawalCase, rows};
 
 const RECENT: &str = "withdrawal/recent/";
-const WINDOW_S: u64 = 86_400;
+const WINDOW_S: u64 = SECONDS_PER_DAY;
 /// The limit is one per cent of the origin's log, within these bounds.
 const LIMIT_MIN: u64 = 10;
 const LIMIT_MAX: u64 = 100;

@@ -31,8 +31,8 @@ pub struct DecisionContext {
     /// Whether the whole object is marked as exercise data.
     #[n(6)]
     pub exercise: bool,
-    /// For `admit`: the object was delivered directly. For an export without a `surface`: the destination is a language model.
-    /// For `release` and `relay`: the release is history for a new member.
+    /// One stored flag whose meaning depends on the action. Read it through [`Self::is_direct_delivery`],
+    /// [`Self::is_history`] or [`Self::is_for_assistant`].
     #[n(7)]
     pub direct: bool,
     /// The requester owns the object (withdraw only).
@@ -68,8 +68,37 @@ impl DecisionContext {
         }
     }
 
+    /// For `admit`: whether the object was delivered directly, and not relayed.
+    pub const fn is_direct_delivery(&self) -> bool {
+        self.direct
+    }
+
+    /// For `admit`: sets whether the object was delivered directly.
+    #[must_use]
+    pub fn with_direct_delivery(self, is_direct: bool) -> Self {
+        Self { direct: is_direct, ..self }
+    }
+
+    /// For `release` and `relay`: whether the release is history for a new member.
+    pub const fn is_history(&self) -> bool {
+        self.direct
+    }
+
+    /// For `release` and `relay`: sets whether the release is history for a new member.
+    pub(crate) fn with_history(self, is_history: bool) -> Self {
+        Self { direct: is_history, ..self }
+    }
+
+    /// For `export`: whether the destination is an assistant, which passes what it reads to a language model.
+    pub const fn is_for_assistant(&self) -> bool {
+        self.surface.is_none() && self.direct
+    }
+
     pub(crate) fn destination(&self) -> Option<ExportDestination> {
-        self.surface.map(ExportDestination::Surface).or(self.direct.then_some(ExportDestination::Assistant))
+        if self.is_for_assistant() {
+            return Some(ExportDestination::Assistant);
+        }
+        self.surface.map(ExportDestination::Surface)
     }
 
     /// Sets the destination of an export.

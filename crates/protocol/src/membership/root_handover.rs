@@ -9,13 +9,13 @@ use super::digest::p384_key_of_pinned;
 use super::roster::RosterBody;
 use crate::diagnostic::ensure;
 use crate::hash::sha256;
-use crate::ids::{ConsortiumId, UnixSeconds};
+use crate::ids::{ConsortiumId, SECONDS_PER_DAY, UnixSeconds};
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::signing::{P384Signature, SignatureVerifier};
 use crate::{codec, domain};
 
 /// How long hubs still accept the old root after the replacing version was issued: the lifetime of a hub certificate.
-pub const ROOT_OVERLAP_SECONDS: u64 = 90 * 86_400;
+pub const ROOT_OVERLAP_SECONDS: u64 = 90 * SECONDS_PER_DAY;
 
 /// A root certificate, and the issuing CA's certificate under it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

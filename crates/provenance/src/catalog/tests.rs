@@ -29,7 +29,21 @@ pub(crate) fn attach_keys(store: &Store, dir: &Path) {
 }
 
 pub(crate) fn open(dir: &Path) -> Store {
-    let store = crate::test_backend::open(&dir.join("db"));
+    with_keys_and_log(crate::test_backend::open(&dir.join("db")), dir)
+}
+
+/// Opens an embedded store whose term tables hold at most `size_max` pairs and stretches.
+pub(crate) fn open_with_table_size_max(dir: &Path, size_max: usize) -> Store {
+    let path = dir.join("db");
+    let options = crate::StoreOptions::default();
+    drop(Store::create(&path, &options).unwrap());
+
+    let mut db = crate::db::Db::open(&path, &options).unwrap();
+    db.term_table_size_max = size_max;
+    with_keys_and_log(Store::on(db).unwrap(), dir)
+}
+
+fn with_keys_and_log(store: Store, dir: &Path) -> Store {
     attach_keys(&store, dir);
     store.logs.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
     store

@@ -2,7 +2,7 @@
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Binding, HubId, LeafIndex, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{Binding, HubId, LeafIndex, SECONDS_PER_DAY, TreeSize, UnixSeconds};
 use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
@@ -24,7 +24,7 @@ use x509_cert::der::asn1::BitString;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::request::{CertReq, CertReqInfo};
 
-use super::{Consortium, DAY, Hub, now, with_manifest};
+use super::{Consortium, Hub, now, with_manifest};
 
 impl Consortium {
     /// An officer's hybrid signature over an arbitrary message.
@@ -61,7 +61,7 @@ impl Consortium {
             reason: None,
             issued: now(),
             role: role.to_owned(),
-            vet_again: Some(UnixSeconds(now().0 + 365 * DAY)),
+            vet_again: Some(UnixSeconds(now().0 + 365 * SECONDS_PER_DAY)),
             evidence: Vec::new(),
         };
         change(&mut body);

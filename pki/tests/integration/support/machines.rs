@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use assert_cmd::Command;
 use cresset_crypto::{Verifier, hpke_open};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::welcome::{WelcomeBundle, WelcomeContent};
 use cresset_protocol::membership::{RosterChain, RosterFile};
@@ -15,7 +15,7 @@ use serde_json::Value;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 
-use super::{Consortium, DAY, Hub, now};
+use super::{Consortium, Hub, now};
 
 pub(crate) const PLAN: &str = "name = \"Test\"\nofficers = [\"officer-1\", \"officer-2\", \"officer-3\"]\n";
 
@@ -134,7 +134,8 @@ impl Machines {
         let content = WelcomeContent::from_bytes(&hpke_open(&hub.encryption, &info, &[], &welcome.sealed).unwrap());
         let certificate = Certificate::from_der(&content.unwrap().certificates[0].0).unwrap();
         assert!(
-            certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs() > self.now().0 + 89 * DAY
+            certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs()
+                > self.now().0 + 89 * SECONDS_PER_DAY
         );
         certificate
     }
@@ -152,12 +153,12 @@ impl Machines {
             let arguments = ["-shared", "-fPIC", "-o", "clock.so", "clock.c", "-ldl"];
             Command::new("cc").current_dir(self.consortium.path(".")).args(arguments).assert().success();
         }
-        fs::write(self.consortium.path("clock"), (day * DAY).to_ne_bytes()).unwrap();
+        fs::write(self.consortium.path("clock"), (day * SECONDS_PER_DAY).to_ne_bytes()).unwrap();
         self.day = day;
     }
 
     pub(crate) fn now(&self) -> UnixSeconds {
-        UnixSeconds(now().0 + self.day * DAY)
+        UnixSeconds(now().0 + self.day * SECONDS_PER_DAY)
     }
 
     /// The files in a holder's directory and exchange folder.

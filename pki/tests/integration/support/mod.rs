@@ -20,8 +20,6 @@ use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
 use cresset_token::{FileKeyStore, KeyStore};
 use tempfile::TempDir;
 
-pub(crate) const DAY: u64 = 86_400;
-
 /// Directory of one founded consortium.
 pub(crate) struct Consortium {
     directory: TempDir,

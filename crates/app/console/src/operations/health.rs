@@ -12,13 +12,14 @@ use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, SigningStatus};
 use cresset_hub::text::span;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_ui::text::sentence;
 
 use super::status::{HealthCheck, HealthLevel, connection_remedy};
 
 /// Backup age that causes a warning: daily backups, plus one day of grace.
-const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
+const BACKUP_AGE_MAX_S: u64 = 2 * SECONDS_PER_DAY;
 
 pub(super) fn of_hub(
     lifecycle: &LifecycleService,

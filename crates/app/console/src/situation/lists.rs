@@ -5,8 +5,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{RawQuery, State};
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, LIMIT_MAX};
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::activity::{ActivityTracker, DAY_S, HISTORY_DAYS};
+use cresset_report::activity::{ActivityTracker, HISTORY_DAYS};
 use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, open_warnings};
 use cresset_ui::text::{self, format_title, source};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
@@ -127,9 +128,9 @@ pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewe
     // The period cannot reach back further than the history that is kept.
     let requested_start = match last_visit {
         Some(time) if !is_day => time,
-        _ => page.now.saturating_sub(DAY_S),
+        _ => page.now.saturating_sub(SECONDS_PER_DAY),
     };
-    let history_start = (page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S;
+    let history_start = (page.now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY;
     let since = requested_start.max(history_start);
 
     // The page has three lists, and each has its own query parameter for paging.
@@ -222,8 +223,8 @@ impl ShowListed for ListedObject {
     fn summary(&self) -> String {
         let parts =
             [text::through(self.imported_from.as_deref(), source(self.country.as_deref())), format_title(&self.format)];
-        let is_older = self.withdrawal.is_none() && self.reported / DAY_S < self.time / DAY_S;
-        let reported = is_older.then(|| format!("Reported {}", text::date(self.reported / DAY_S)));
+        let is_older = self.withdrawal.is_none() && self.reported / SECONDS_PER_DAY < self.time / SECONDS_PER_DAY;
+        let reported = is_older.then(|| format!("Reported {}", text::date(self.reported / SECONDS_PER_DAY)));
         parts.into_iter().chain(reported).chain(self.withdrawal.iter().map(text::label)).collect::<Vec<_>>().join(" · ")
     }
 }

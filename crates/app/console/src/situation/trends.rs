@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use cresset_gateway::HubInfo;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::activity::{DAY_S, DailyCount, HubCountries};
+use cresset_report::activity::{DailyCount, HubCountries};
 use cresset_report::{ActivitySelection, Burst, Bursts, LinkedCount};
 use cresset_ui::text::{self, format_title, sector_name, source};
 use cresset_ui::{BarChartTable, ColumnChart, Sparkline};
@@ -50,14 +51,15 @@ struct PeriodCountPair {
 impl Trends {
     /// Computes the trends of the last `days` days, including today.
     pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
-        let today = now / DAY_S;
+        let today = now / SECONDS_PER_DAY;
         let first = (today + 1).saturating_sub(days);
         let hubs = HubCountries::of(hub);
 
         // Figures are compared with the period before, so the counts cover both.
         let both_periods = first.saturating_sub(days)..first + days;
         let counts: Vec<_> = history.iter().filter(|count| both_periods.contains(&count.day)).collect();
-        let all = ActivitySelection::default().reported_during(first * DAY_S..(first + days) * DAY_S);
+        let all =
+            ActivitySelection::default().reported_during(first * SECONDS_PER_DAY..(first + days) * SECONDS_PER_DAY);
         let period = TrendPeriod { counts: &counts, first, days, all: &all };
 
         let bursts = Bursts::find(history, &hubs, today, 1, &all);
@@ -159,8 +161,8 @@ impl TrendPeriod<'_> {
         let rest = named.split_off(if named.len() > SERIES_MAX { SERIES_MAX - 1 } else { named.len() });
 
         let days = self.first..self.first + self.days;
-        let labels = days.clone().map(|day| text::formatted(day * DAY_S, "%-d %b"));
-        let links = days.map(|day| url(&self.all.reported_during(day * DAY_S..(day + 1) * DAY_S)));
+        let labels = days.clone().map(|day| text::formatted(day * SECONDS_PER_DAY, "%-d %b"));
+        let links = days.map(|day| url(&self.all.reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)));
 
         let series = named.into_iter().map(|name| (format_title(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));

@@ -264,6 +264,7 @@ fn tag_of(tlp: Tlp) -> String {
     tlp.label().to_lowercase()
 }
 
+/// Parses a TLP tag. Other spellings, such as a bare `green`, are ordinary tags.
 fn tlp_of(tag: &str) -> Option<Tlp> {
     let tag = tag.to_lowercase().replace("white", "clear");
     Tlp::ALL.into_iter().find(|tlp| tag_of(*tlp) == tag)

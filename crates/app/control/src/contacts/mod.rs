@@ -14,7 +14,7 @@ use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, contacts};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, SealedContactDirectory};
@@ -104,7 +104,7 @@ async fn copy(State(control): RouteState, Params(query): Params<ContactCopyQuery
 }
 
 /// Age at which unconfirmed contacts cause a warning.
-const CONFIRM_SECONDS: u64 = 180 * 86_400;
+const CONFIRM_SECONDS: u64 = 180 * SECONDS_PER_DAY;
 
 impl ContactService {
     /// The contacts of all hubs, sorted by country.

@@ -66,11 +66,8 @@ pub struct ListedObject {
 /// Reads labels such as `amber,TLP:RED`.
 pub fn parse_tlps(text: &str) -> Result<Vec<Tlp>, String> {
     let parse = |word: &str| {
-        // In a query string that nobody encoded, `+` arrives as a space.
-        let name = word.trim().to_uppercase().replace(' ', "+");
-        let name = name.strip_prefix("TLP:").unwrap_or(&name).replace("WHITE", "CLEAR");
-        let found = Tlp::ALL.into_iter().find(|tlp| tlp.label().strip_prefix("TLP:") == Some(&name));
-        found.ok_or_else(|| format!("invalid TLP `{word}`: expected clear, green, amber, amber+strict or red"))
+        Tlp::from_user_input(word)
+            .ok_or_else(|| format!("invalid TLP `{word}`: expected clear, green, amber, amber+strict or red"))
     };
     text.split(',').map(parse).collect()
 }

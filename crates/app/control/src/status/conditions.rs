@@ -9,15 +9,14 @@ use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::time;
 use cresset_notify::{ConditionSource, HubCondition, NotificationTopic};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 
 use super::{StatusService, checks};
 
-const DAY_S: u64 = 86_400;
 /// Days before the expiry of an API key at which it is reported; 0 is the expiry itself.
 const REMINDER_DAYS: [u64; 4] = [0, 1, 7, 21];
 /// After this long, an API key's expiry is assumed to be intentional and is no longer reported.
-const EXPIRED_S_MAX: u64 = 7 * DAY_S;
+const EXPIRED_S_MAX: u64 = 7 * SECONDS_PER_DAY;
 /// If more API keys than this expire at the same time, they share one reminder. An import can create thousands.
 const KEYS_NAMED_MAX: usize = 5;
 /// How long a peer or the issuing service may be away before it is reported; longer than a restart or upgrade takes.
@@ -45,7 +44,11 @@ impl HubConditions {
     fn reviews(&self) -> Result<Option<HubCondition>, ServiceError> {
         let overdue = cresset_hub::review::waiting(&self.status.review)?.overdue;
         let text = format!("Overdue review items: {overdue}. Run: cresset review list");
-        Ok((overdue > 0).then(|| HubCondition { key: (self.status.log.now().0 / DAY_S).to_string(), text, after_s: 0 }))
+        Ok((overdue > 0).then(|| HubCondition {
+            key: (self.status.log.now().0 / SECONDS_PER_DAY).to_string(),
+            text,
+            after_s: 0,
+        }))
     }
 
     fn expiries(&self) -> Vec<HubCondition> {
@@ -91,7 +94,7 @@ fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> V
 /// The condition for the expiry of API keys. Its key differs for each reminder day, so that each reminder is sent.
 fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
     let left = end.0.saturating_sub(now.0);
-    let days = REMINDER_DAYS.into_iter().find(|days| left <= days * DAY_S)?;
+    let days = REMINDER_DAYS.into_iter().find(|days| left <= days * SECONDS_PER_DAY)?;
     let text = format!("{what} {} {}. {remedy}", if left == 0 { "expired at" } else { "expires at" }, time(end.0));
     let is_recent = now.0.saturating_sub(end.0) < EXPIRED_S_MAX;
     is_recent.then(|| HubCondition { key: format!("{what}/{}/{days}", end.0), text, after_s: 0 })
@@ -108,7 +111,9 @@ mod tests {
 
     #[test]
     fn the_expiry_of_an_api_key_is_reported_four_times() {
-        let at = |day: u64| expiry("The key", UnixSeconds(100 * DAY_S), UnixSeconds(day * DAY_S), "Renew it.");
+        let at = |day: u64| {
+            expiry("The key", UnixSeconds(100 * SECONDS_PER_DAY), UnixSeconds(day * SECONDS_PER_DAY), "Renew it.")
+        };
         let keys: BTreeSet<String> = (0..200).filter_map(at).map(|condition| condition.key).collect();
         assert_eq!(keys.len(), 4);
         assert_eq!((at(78), at(107)), (None, None));
@@ -119,7 +124,7 @@ mod tests {
     fn the_keys_of_an_import_get_one_reminder() {
         let accounts = [0; 50].map(|_| AccountId::generate().unwrap());
         let count = |accounts: &[AccountId]| {
-            key_expiries(accounts, UnixSeconds(DAY_S), UnixSeconds(0)).iter().flatten().count()
+            key_expiries(accounts, UnixSeconds(SECONDS_PER_DAY), UnixSeconds(0)).iter().flatten().count()
         };
         assert_eq!((count(&accounts[..2]), count(&accounts[..])), (2, 1));
     }
@@ -140,7 +145,7 @@ mod tests {
         hub.pass(left - 3_600);
         let says = |start: &str| texts(NotificationTopic::Expiry).iter().any(|text| text.starts_with(start));
         assert!(says("certificate of at.hub.example expires on"));
-        hub.pass(30 * 365 * DAY_S);
+        hub.pass(30 * 365 * SECONDS_PER_DAY);
         for what in
             ["certificate of at.hub.example", "certificate of the issuing CA", "certificate of the root", "the roster"]
         {

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
+
 use super::StatusService;
 use super::checks::{self, Verdict};
 
 const PERIOD: Duration = Duration::from_secs(30);
-const DAY_S: u64 = 86_400;
 
 /// Logs each warning when it appears or changes, and daily while it lasts. Never returns.
 pub async fn run(status: StatusService) {
@@ -21,7 +22,7 @@ pub async fn run(status: StatusService) {
         });
 
         // The day is part of each entry, so that a lasting warning counts as new once a day.
-        let day = now.0 / DAY_S;
+        let day = now.0 / SECONDS_PER_DAY;
         let mut current = BTreeSet::new();
         for finding in &findings {
             if let Some(text) = checks::warning(finding) {

@@ -190,6 +190,7 @@ impl AdvisoryList {
     }
 }
 
+/// Parses a label only as CSAF spells it, because a misspelt label must not permit sharing.
 pub(super) fn tlp(label: &str) -> Option<Tlp> {
     let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
     Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)

@@ -1,5 +1,6 @@
 //! The files that describe the provider and list its advisories. `base` is the URL of its root, without a final slash.
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -11,7 +12,6 @@ pub(super) const METADATA: &str = "provider-metadata.json";
 pub(super) const KEY: &str = "openpgp.asc";
 
 const SECURITY_TXT_DAYS: u64 = 30;
-const DAY_SECONDS: u64 = 86_400;
 
 fn time(seconds: u64) -> Timestamp {
     i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
@@ -56,7 +56,7 @@ impl CsafProvider {
     }
 
     pub(super) fn security_txt(&self, base: &str) -> String {
-        let expires = time((self.hub.now().0 / DAY_SECONDS + SECURITY_TXT_DAYS) * DAY_SECONDS);
+        let expires = time((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
         format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact())
     }
 }

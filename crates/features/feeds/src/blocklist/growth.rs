@@ -5,6 +5,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
@@ -12,7 +13,7 @@ use super::decisions::SourceDecisions;
 use super::part::{BlockListObject, ListingStatus};
 
 /// The time over which a source's new values are added up.
-pub(super) const GROWTH_WINDOW_S: u64 = 86_400;
+pub(super) const GROWTH_WINDOW_S: u64 = SECONDS_PER_DAY;
 /// New values that every source may add within the window.
 pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
 /// A large source may add its accepted value count divided by this. Only TLP:CLEAR and TLP:GREEN values count, so that all accounts

@@ -29,6 +29,8 @@ pub(super) struct ViewRefreshInputs<'a> {
     pub(super) guard: Arc<Guard>,
     pub(super) decisions: Arc<GrowthDecisions>,
     pub(super) false_positives: FalsePositives,
+    /// A pass over all objects records its progress after this many.
+    pub(super) pass_step: usize,
 }
 
 impl ViewRefreshInputs<'_> {

@@ -32,10 +32,12 @@ pub struct BlockLists {
     /// The sources that had waiting values when `own_view` was last refreshed.
     pub(super) waiting: Mutex<Vec<SourceStatus>>,
     tables: ValueTableRegistry,
+    /// A pass over all objects records its progress after this many.
+    pass_step: usize,
 }
 
 impl BlockLists {
-    pub(crate) fn new(context: &GatewayContext) -> Self {
+    pub(crate) fn new(context: &GatewayContext, pass_step: usize) -> Self {
         Self {
             context: context.clone(),
             cache: BlockListCache::default(),
@@ -43,6 +45,7 @@ impl BlockLists {
             own_view: Mutex::default(),
             waiting: Mutex::default(),
             tables: ValueTableRegistry::default(),
+            pass_step,
         }
     }
 
@@ -135,6 +138,7 @@ impl BlockLists {
             context: &self.context,
             reader,
             tables: &self.tables,
+            pass_step: self.pass_step,
             guard,
             decisions,
             false_positives,

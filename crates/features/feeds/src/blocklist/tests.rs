@@ -20,19 +20,20 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_policy::Client;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use serde_json::{Value, json};
 
 use crate::FeedsGateway;
 
 const SAMPLE: &str = include_str!("../../../../../testnet/samples/intelmq.ndjson");
 const TEXT: &str = "/feeds/blocklist/text";
-const DAY_S: u64 = 86_400;
+/// Small, so that a pass over a few objects takes several steps.
+const PASS_STEP: usize = 2;
 const GREEN: &[&str] = &["tlp:green", "PAP:GREEN"];
 
 async fn start() -> (TestGateway, String) {
     let mut hub = TestGateway::start().await;
-    hub.mount(Arc::new(FeedsGateway::new(&hub.context)));
+    hub.mount(Arc::new(FeedsGateway::with_pass_step(&hub.context, PASS_STEP)));
     let key = hub.account(AccountKind::Organisation, &[]);
     (hub, key)
 }
@@ -162,7 +163,7 @@ async fn last_and_min_score_follow_the_clock_and_the_last_sighting() {
     assert_eq!(list("min_score=0").await, "203.0.113.7\na.example\n");
     assert_eq!([list("last=1h").await, list("min_score=79").await], ["a.example\n"; 2]);
     // The reader's checkpoint is still valid after this time, so this tests the lists' own expiry.
-    hub.hub.pass(DAY_S / 2);
+    hub.hub.pass(SECONDS_PER_DAY / 2);
     assert_eq!(
         [list("last=1h").await, list("min_score=79").await, list("min_score=30").await],
         ["", "", "a.example\n"]
@@ -181,7 +182,7 @@ async fn a_minimum_score_counts_sources_and_not_the_hubs_that_copy_them() {
     hub.publish(MISP_MEDIA_TYPE, list(1, 13)).await;
     let peer = hub.peer("LU").await;
     let _origin = std::mem::replace(&mut hub.context, peer);
-    hub.mount(Arc::new(FeedsGateway::new(&hub.context)));
+    hub.mount(Arc::new(FeedsGateway::with_pass_step(&hub.context, PASS_STEP)));
     for (number, count, expected) in [(2, 12, ""), (3, 1, "h0.example\n")] {
         hub.publish_with(list(number, count), PublishQuery { hold_s: Some(0), ..PublishQuery::default() })
             .await
@@ -241,7 +242,7 @@ async fn a_cached_list_follows_embargoes_and_the_policy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_list_says_why_and_reveals_nothing_hidden() {
     let mut hub = TestGateway::start().await;
-    let feeds = Arc::new(FeedsGateway::new(&hub.context));
+    let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, PASS_STEP));
     hub.mount(feeds.clone());
     let key = hub.account_of("Grid", AccountKind::Constituent, &[]);
     let commented = async || hub.get(&key, &format!("{TEXT}?comments=true")).await.text();
@@ -272,7 +273,7 @@ async fn a_cancelled_pass_over_all_objects_continues_and_misses_no_change() {
     for number in 1..=5 {
         hub.publish(MISP_MEDIA_TYPE, event(number, 1, &format!("host{number}.example"), GREEN)).await;
     }
-    let lists = super::service::BlockLists::new(&hub.context);
+    let lists = super::service::BlockLists::new(&hub.context, PASS_STEP);
     let mut view = super::view::BlockListView::default();
     let request = Arc::new(());
     let refresh = |view: &mut super::view::BlockListView, request| {

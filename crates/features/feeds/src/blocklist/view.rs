@@ -22,8 +22,6 @@ use super::table::BlockValueTable;
 
 /// Objects whose extracts are read together.
 const BATCH: usize = 256;
-/// A pass over all objects records its progress after this many. Few in tests, so that they cross the steps.
-const PASS_STEP: usize = if cfg!(test) { 2 } else { 4_096 };
 /// Maximum number of values in a view, counted per indicator. Beyond it, the oldest objects are dropped.
 pub(super) const VALUES_MAX: usize = 5_000_000;
 /// The memory overhead of an object, expressed as a number of values.
@@ -119,9 +117,9 @@ impl BlockListView {
     ) -> Result<Option<ObjectUuid>, ServiceError> {
         let end = ObjectUuid([u8::MAX; 16]);
         let query = Query { uuids: first..=end, ..Query::default() };
-        let mut handles = inputs.reader.scan(&query).take(PASS_STEP + 1).collect::<Result<Vec<_>, _>>()?;
-        let next = handles.get(PASS_STEP).map(|handle| handle.object.uuid);
-        handles.truncate(PASS_STEP);
+        let mut handles = inputs.reader.scan(&query).take(inputs.pass_step + 1).collect::<Result<Vec<_>, _>>()?;
+        let next = handles.get(inputs.pass_step).map(|handle| handle.object.uuid);
+        handles.truncate(inputs.pass_step);
 
         let known = self.parts.range(first..).map(|(uuid, _)| *uuid);
         let known = known.take_while(|uuid| next.is_none_or(|next| *uuid < next)).collect();

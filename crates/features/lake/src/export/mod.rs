@@ -30,7 +30,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use self::manifest::{EMPTY, MANIFEST, Manifest, ManifestPart};
-use self::plan::{LakePart, PART_WEIGHT};
+use self::plan::LakePart;
 use self::render::{ParquetRenderer, RenderScope};
 use self::scan::{FeedScanner, short_hash};
 use self::state::LakeState;
@@ -59,6 +59,8 @@ pub(crate) struct LakeExporter<'a> {
     pub(crate) content: LakeContent,
     pub(crate) origin: ExportTrigger<'a>,
     pub(crate) stop: &'a CancellationToken,
+    /// Capacity of a lake part, in units such as attributes.
+    pub(crate) part_weight: u64,
 }
 
 /// State kept between updates, so that the next update scans only the changed parts.
@@ -209,7 +211,7 @@ impl LakeUpdateRun<'_> {
         self.append_parts(state, head)?;
 
         // Merging leaves files without a part. They are deleted before writing, so that no row exists twice.
-        state.parts = plan::merge(std::mem::take(&mut state.parts));
+        state.parts = plan::merge(std::mem::take(&mut state.parts), self.exporter.part_weight);
         let result = state.retain_files(target, |_| true).and_then(|()| self.write(state));
 
         if let Err(error) = &result
@@ -232,7 +234,7 @@ impl LakeUpdateRun<'_> {
             number += 1;
             let written = ManifestPart { number, objects: Some(0), sightings: Some(0), ..ManifestPart::default() };
             let mut part = LakePart::new(after, head, written);
-            self.scan(&mut part, PART_WEIGHT)?;
+            self.scan(&mut part, self.exporter.part_weight)?;
             after = part.until;
             state.parts.push(part);
         }

@@ -7,9 +7,6 @@ use super::manifest::ManifestPart;
 use super::scan::{FeedScanner, short_hash};
 use super::threads;
 
-/// Capacity of a lake part, in units such as attributes. Bounds memory use, and the time to rewrite a part (about a second).
-pub(super) const PART_WEIGHT: u64 = if cfg!(test) { 100 } else { 100_000 };
-
 /// The objects whose current version was stored in one range of the change feed. A part has at most one file per table.
 #[derive(Debug)]
 pub(super) struct LakePart {
@@ -77,11 +74,11 @@ impl LakePart {
 }
 
 /// Merges adjacent parts that fit into one, so that small files do not accumulate.
-pub(super) fn merge(parts: Vec<LakePart>) -> Vec<LakePart> {
+pub(super) fn merge(parts: Vec<LakePart>, part_weight: u64) -> Vec<LakePart> {
     let mut merged: Vec<LakePart> = Vec::new();
     for part in parts {
         match merged.last_mut() {
-            Some(last) if last.weight + part.weight <= PART_WEIGHT || last.weight.min(part.weight) == 0 => {
+            Some(last) if last.weight + part.weight <= part_weight || last.weight.min(part.weight) == 0 => {
                 last.absorb(part)
             }
             _ => merged.push(part),

@@ -26,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 use crate::error::LakeError;
 use crate::job::LakeJob;
 
+/// Small, so that a few objects fill several parts.
+const PART_WEIGHT: u64 = 100;
 /// The name of every account of the fixture.
 const ACCOUNT: &str = "a client";
 
@@ -53,7 +55,13 @@ impl Fixture {
     }
 
     fn job_with(&self, config: Value) -> LakeJob {
-        LakeJob::new(&self.hub.context, &self.hub.hub.services.log, &serde_json::from_value(config).unwrap(), &[])
+        LakeJob::new(
+            &self.hub.context,
+            &self.hub.hub.services.log,
+            &serde_json::from_value(config).unwrap(),
+            &[],
+            PART_WEIGHT,
+        )
     }
 
     /// Publishes a version of a TLP:GREEN event with domains.

@@ -2,10 +2,10 @@
 
 use cresset_alerts::{MessageForm, MessageKind};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
+use cresset_protocol::ids::SECONDS_PER_DAY;
 
 use super::*;
 use crate::oprf::OprfKey;
-use crate::records::DAY_S;
 
 /// Advances the clock, runs offer maintenance and returns the offer's UUID.
 fn tended(net: &Net, seconds_later: u64) -> String {
@@ -60,7 +60,7 @@ async fn an_offer_is_replaced_after_a_change_and_every_day() {
     assert_eq!(matched(&net.ask(&["gone.example", "new.example"]).await), ["new.example"]);
     let net = net.restart_holder().await;
     assert_eq!(tended(&net, 300), shrunk);
-    let daily = tended(&net, DAY_S - 300);
+    let daily = tended(&net, SECONDS_PER_DAY - 300);
     assert_ne!(daily, shrunk);
     net.give_role(&["LU"]);
     assert_ne!(tended(&net, 0), daily);

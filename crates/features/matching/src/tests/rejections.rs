@@ -3,10 +3,11 @@
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_interop::matching::answer_ids;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 
 use super::*;
 use crate::oprf::Blind;
-use crate::records::{DAY_S, ReceivedQueryRecord};
+use crate::records::ReceivedQueryRecord;
 use crate::values::blinded;
 
 const REFUSED_FOR_QUOTA: (Verdict, HolderState, Option<&str>) = (Verdict::Unknown, HolderState::Refused, Some("quota"));
@@ -109,7 +110,7 @@ mod slow {
             net = net.restart_holder().await;
         }
         assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
-        net.gateway.hub.pass(DAY_S);
+        net.gateway.hub.pass(SECONDS_PER_DAY);
         net.at.refresh().await.unwrap();
         assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
     }

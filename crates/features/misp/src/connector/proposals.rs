@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Annotation, Fields, is_true};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 
 use super::server::{MispServerClient, PROPOSALS_PAGE, text};
 use super::source::PullSource;
@@ -14,7 +14,7 @@ use crate::api::import_proposals;
 use crate::ids::uuid_in;
 
 /// How far a first run looks back: as far as MISP's own pull.
-const FIRST_RUN_S: u64 = 90 * 86_400;
+const FIRST_RUN_S: u64 = 90 * SECONDS_PER_DAY;
 /// How far the server's clock may be behind.
 const CLOCK_SKEW_S: u64 = 300;
 const PAGES_MAX: usize = 20;

@@ -21,7 +21,6 @@ use crate::slot::ChannelSlot;
 
 /// The change feed's polling interval. Alerts wake their collector at once; polling only keeps its backlog short.
 const FEED_PERIOD: Duration = Duration::from_secs(1);
-const STATE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10 });
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs the collectors of a channel until `stop` is cancelled, or until one panics, which stops the node.
@@ -89,14 +88,14 @@ async fn overdue(channel: Arc<Channel>) {
         step(&channel, |channel| states::overdue(channel).map(|()| false)).await;
         // Each check scans all alerts, so coalesce bursts of changes.
         sleep(FEED_PERIOD).await;
-        let _ = timeout(STATE_PERIOD, changes.changed()).await;
+        let _ = timeout(channel.sources.state_period, changes.changed()).await;
     }
 }
 
 async fn conditions(channel: Arc<Channel>, topic: NotificationTopic) {
     while channel.config.wants(topic) {
         step(&channel, |channel| states::conditions(channel, topic).map(|()| false)).await;
-        sleep(STATE_PERIOD).await;
+        sleep(channel.sources.state_period).await;
     }
 }
 

@@ -3,7 +3,7 @@
 use cresset_constituents::ConcernItem;
 use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
@@ -15,7 +15,7 @@ use crate::sources::ChannelSources;
 const REASONS_MAX: usize = 50;
 const FIXES_MAX: usize = 5;
 /// Undelivered digests for contact addresses expire, because some of the thousands of addresses are always invalid.
-const AGE_MAX_S: u64 = 7 * 86_400;
+const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by id only.
 pub(super) fn digest(

@@ -131,6 +131,7 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
         context: hub.context.clone(),
         alerts: running.alerts.clone(),
         conditions: running.conditions.clone(),
+        state_period: super::STATE_PERIOD,
     };
     let sources = factory.channel(&parse(&csirts.channel("inside", "")).unwrap()[0]);
     let uuid = ObjectUuid::parse_hyphenated(&warning.id).unwrap();

@@ -29,6 +29,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{ChannelConfig, ConditionSource, HubCondition, NotificationTopic, Notifier};
 
+const STATE_PERIOD: Duration = Duration::from_secs(1);
+
 const DEADLINE: Duration = Duration::from_secs(90);
 /// A pseudo-status that makes the receiver hang.
 const HANG: u16 = 0;
@@ -59,7 +61,9 @@ impl Running {
     fn with_conditions(context: &GatewayContext, settings: &str, conditions: Arc<Scripted>) -> Self {
         let alerts = Arc::new(AlertService::new(context));
         let configs = parse(settings).unwrap();
-        let notifier = Arc::new(Notifier::new(context, alerts.clone(), conditions.clone(), &configs).unwrap());
+        let notifier = Arc::new(
+            Notifier::with_state_period(context, alerts.clone(), conditions.clone(), &configs, STATE_PERIOD).unwrap(),
+        );
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         tasks.spawn(alerts.clone().run(stop.clone()));

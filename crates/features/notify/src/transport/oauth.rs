@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use cresset_gateway::outbound::{OutboundClient, OutboundError};
 use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -14,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// A token is renewed this long before it expires, so that it outlasts the SMTP session.
 const RENEWAL_MARGIN_S: u64 = 120;
-const LIFETIME_MAX_S: u64 = 86_400;
+const LIFETIME_MAX_S: u64 = SECONDS_PER_DAY;
 const ERROR_CODE_CHARS_MAX: usize = 80;
 
 /// Keeps a token until shortly before it expires. One that the mail server refuses is dropped with the transport.

@@ -3,12 +3,12 @@
 use cresset_hub::text::time;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 
 use super::mock_search::MockSearch;
 use super::search::start;
 use super::*;
 
-const DAY: u64 = 86_400;
 const CREATED: &str = "2020-01-01T00:00:00.000Z";
 
 fn stix_indicator(number: u8, domain: &str) -> Value {
@@ -41,7 +41,7 @@ fn report(hub: &TestGateway, number: u8, kind: SightingKind) {
 /// The values that the threat query and filters of Elastic's indicator-match rules select.
 fn matched_by_elastic(server: &MockSearch, now: u64) -> Vec<String> {
     let engine = server.engine.lock();
-    let oldest = time(now - 30 * DAY);
+    let oldest = time(now - 30 * SECONDS_PER_DAY);
     let is_selected = |document: &&Value| {
         let event = &document["event"];
         document["@timestamp"].as_str().unwrap() >= oldest.as_str()
@@ -56,10 +56,10 @@ fn matched_by_elastic(server: &MockSearch, now: u64) -> Vec<String> {
 async fn elastic_rules_find_an_indicator_for_as_long_as_it_is_valid() {
     let (hub, server, mut driven) = start().await;
     let mut ending = stix_indicator(1, "valid.example");
-    ending["valid_until"] = json!(time(hub.context.hub.now().0 + 40 * DAY));
+    ending["valid_until"] = json!(time(hub.context.hub.now().0 + 40 * SECONDS_PER_DAY));
     hub.publish(STIX_MEDIA_TYPE, ending.to_string()).await;
     for (days, is_found, sent) in [(0, true, 1), (2, true, 1), (29, true, 2), (2, true, 2), (8, false, 3)] {
-        hub.hub.pass(days * DAY);
+        hub.hub.pass(days * SECONDS_PER_DAY);
         driven.settle().await.unwrap();
         let found = matched_by_elastic(&server, hub.context.hub.now().0);
         assert_eq!((found == ["valid.example"], server.engine.lock().received.len()), (is_found, sent), "{days}");
@@ -70,7 +70,7 @@ async fn elastic_rules_find_an_indicator_for_as_long_as_it_is_valid() {
 async fn an_indicator_is_sent_when_it_becomes_valid_and_a_benign_one_never() {
     let (hub, server, mut driven) = start().await;
     publish(&hub, event(1, 1, &["google.com", "co.uk", "evil.example"], &OPEN)).await;
-    for (number, domain, wait) in [(2, "soon.example", 3_600), (3, "later.example", 5 * DAY)] {
+    for (number, domain, wait) in [(2, "soon.example", 3_600), (3, "later.example", 5 * SECONDS_PER_DAY)] {
         let mut indicator = stix_indicator(number, domain);
         indicator["valid_from"] = json!(time(hub.context.hub.now().0 + wait));
         hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
@@ -78,7 +78,7 @@ async fn an_indicator_is_sent_when_it_becomes_valid_and_a_benign_one_never() {
     for (wait, expected) in [
         (0, &["evil.example"][..]),
         (3_700, &["evil.example", "soon.example"]),
-        (5 * DAY, &["evil.example", "later.example", "soon.example"]),
+        (5 * SECONDS_PER_DAY, &["evil.example", "later.example", "soon.example"]),
     ] {
         hub.hub.pass(wait);
         driven.settle().await.unwrap();
@@ -130,7 +130,7 @@ async fn with_a_minimum_score_a_value_ages_out_and_a_sighting_brings_it_back() {
     publish_now(&hub, 2, &["quiet.example", "sighted.example"]).await;
     driven.settle().await.unwrap();
     assert_eq!(server.values().len(), 3);
-    hub.hub.pass(3 * DAY);
+    hub.hub.pass(3 * SECONDS_PER_DAY);
     driven.settle().await.unwrap();
     assert!(server.values().is_empty());
 

@@ -176,10 +176,7 @@ impl MatchProperty {
             Self::Time(_) => timestamp(name, text).map(Operand::Time),
             Self::Revoked => lower.parse().map(Operand::Flag).map_err(|_| invalid("true or false")),
             Self::Tlp => {
-                // A `+` arrives as a space if the client did not encode it.
-                let label =
-                    format!("tlp:{}", lower.trim_start_matches("tlp:").replace("white", "clear").replace(' ', "+"));
-                let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(&label));
+                let tlp = Tlp::from_user_input(&lower);
                 tlp.map(Operand::Tlp).ok_or_else(|| invalid("white, clear, green, amber, amber+strict or red"))
             }
         }

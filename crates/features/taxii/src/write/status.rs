@@ -5,7 +5,7 @@ use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -16,7 +16,7 @@ use super::add::AddObjectsResult;
 use super::envelope::ObjectStatusDetail;
 
 /// How long a status is kept; the specification asks for a day.
-const KEPT_S: u64 = 7 * 86_400;
+const KEPT_S: u64 = 7 * SECONDS_PER_DAY;
 /// Key prefixes: receipts by account and id, and an index of receipts by expiry time.
 const RECEIPTS: &str = "receipt/";
 const EXPIRY: &str = "expiry/";

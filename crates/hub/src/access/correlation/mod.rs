@@ -16,7 +16,7 @@ use cresset_interop::benign::Guard;
 use cresset_interop::feature::ObjectFeature;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, TopicKind};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 
 pub use self::fingerprint::ObjectNames;
@@ -37,7 +37,6 @@ use super::times::ObjectTimes;
 
 /// Maximum number of related objects returned.
 pub const RELATED_MAX: usize = 20;
-const DAY_S: u64 = 86_400;
 
 /// The result of a search for related objects.
 #[derive(Default)]
@@ -255,5 +254,5 @@ fn candidates<'a>(
 }
 
 fn day_of(handle: &ObjectHandle, grant: &ReadGrant) -> u64 {
-    ObjectTimes::new(grant.unchanged_dates(), handle.stored.0).reported / DAY_S
+    ObjectTimes::new(grant.unchanged_dates(), handle.stored.0).reported / SECONDS_PER_DAY
 }

@@ -5,7 +5,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::objects::ObjectRef;
 
 use crate::access::cache::Memo;
@@ -17,7 +17,6 @@ use crate::access::times::ObjectTimes;
 const COPY_VALUES_MIN: usize = 5;
 /// One in this many values of a copy may be missing from the other object.
 const COPY_TOLERANCE: usize = 5;
-const DAY_S: u64 = 86_400;
 /// The name of the organisation in a new MISP server, which many never change.
 const DEFAULT_NAME: &str = "orgname";
 
@@ -56,7 +55,7 @@ impl ObjectSource {
             object: handle.object,
             hub: (!grant.is_anonymous()).then_some(handle.origin),
             creator: [either, name.unwrap_or(either)],
-            precedence: (times.reported / DAY_S, times.received),
+            precedence: (times.reported / SECONDS_PER_DAY, times.received),
             values: hashes(values),
             inputs: OnceLock::new(),
         }

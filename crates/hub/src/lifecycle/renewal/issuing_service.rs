@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_network::transport::spki_digest;
-use cresset_protocol::ids::{RosterVersion, SpkiDigest, UnixSeconds};
+use cresset_protocol::ids::{RosterVersion, SECONDS_PER_DAY, SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{Endpoint, HubStatus};
 use cresset_protocol::membership::welcome::CertificateDer;
@@ -31,7 +31,7 @@ use crate::state::data_dir::DataDirError;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Short even after months of failures, because the hub may be cut off until the service returns.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-const PROBE_SECONDS: u64 = 86_400;
+const PROBE_SECONDS: u64 = SECONDS_PER_DAY;
 /// The period while a peer is not connected: it may use a key from a roster that this hub has missed.
 const PEER_MISSING_PROBE_SECONDS: u64 = 300;
 

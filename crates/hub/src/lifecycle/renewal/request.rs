@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
-use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry};
@@ -21,10 +21,9 @@ use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::state::data_dir::wrapping_key;
 
-const DAY_S: u64 = 86_400;
-const PERIOD_S: u64 = 31 * DAY_S;
+const PERIOD_S: u64 = 31 * SECONDS_PER_DAY;
 /// How far ahead encryption keys are listed.
-const AHEAD_S: u64 = 366 * DAY_S;
+const AHEAD_S: u64 = 366 * SECONDS_PER_DAY;
 
 /// Which keys to renew.
 #[derive(Clone, Debug, Default)]
@@ -286,8 +285,13 @@ mod tests {
     use super::*;
 
     fn periods(last_from: u64, now: u64, at_once: bool) -> Vec<(u64, u64)> {
-        let periods = periods_after(KeyPeriod(4), UnixSeconds(last_from * DAY_S), UnixSeconds(now * DAY_S), at_once);
-        periods.map(|(period, from)| (period.0, from.0 / DAY_S)).collect()
+        let periods = periods_after(
+            KeyPeriod(4),
+            UnixSeconds(last_from * SECONDS_PER_DAY),
+            UnixSeconds(now * SECONDS_PER_DAY),
+            at_once,
+        );
+        periods.map(|(period, from)| (period.0, from.0 / SECONDS_PER_DAY)).collect()
     }
 
     #[test]

@@ -283,10 +283,8 @@ pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Intake
 }
 
 fn colour(text: &str) -> Result<Tlp, ServiceError> {
-    let name = text.to_uppercase().replace(' ', "").replace("WHITE", "CLEAR");
-    let name = format!("TLP:{}", name.trim_start_matches("TLP:"));
-    let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == name);
-    tlp.ok_or_else(|| ServiceError::usage("invalid label: expected clear, green, amber, amber+strict or red"))
+    Tlp::from_user_input(text)
+        .ok_or_else(|| ServiceError::usage("invalid label: expected clear, green, amber, amber+strict or red"))
 }
 
 /// Splits off the bytes that precede the document.

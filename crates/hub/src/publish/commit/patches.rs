@@ -8,7 +8,7 @@ use cresset_crypto::envelope::Payload;
 use cresset_interop::ParsedObject;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
 use cresset_policy::{Lane, ReleaseAudit};
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
@@ -28,7 +28,7 @@ use crate::publish::{PlannedPublish, PublishError, Publisher};
 /// both views in memory.
 const PATCHED_BYTES: RangeInclusive<u64> = (16 << 10)..=(48 << 20);
 /// An object's life is divided into periods of this length, and each begins with a whole view. Relays keep it a day longer.
-const CHAIN_SECONDS: u64 = 6 * 86_400;
+const CHAIN_SECONDS: u64 = 6 * SECONDS_PER_DAY;
 
 /// The patch to send in place of a view's payload, if one is allowed and at most half as large.
 pub(in crate::publish) fn patch_for(

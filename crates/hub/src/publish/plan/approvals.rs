@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{PlanDigest, UnixSeconds};
+use cresset_protocol::ids::{PlanDigest, SECONDS_PER_DAY, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::error::ServiceError;
@@ -13,7 +13,7 @@ use crate::log::two_person::{CONSOLE_USER_BIT, SignInMethod};
 use crate::publish::{ApprovedPlan, Publisher};
 
 /// How long a plan can be approved and executed, in seconds.
-pub const PLAN_SECONDS_MAX: u64 = 7 * 86_400;
+pub const PLAN_SECONDS_MAX: u64 = 7 * SECONDS_PER_DAY;
 
 const APPROVAL_BYTES_MAX: usize = 1 << 10;
 

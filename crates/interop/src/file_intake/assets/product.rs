@@ -1,5 +1,7 @@
 //! Products by CPE name, package URL or plain name.
 
+use percent_encoding::percent_decode_str;
+
 /// How a product is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProductNotation {
@@ -150,13 +152,5 @@ fn unquoted_fields(text: &str) -> Vec<String> {
 }
 
 fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let escape = part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

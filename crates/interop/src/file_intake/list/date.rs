@@ -61,7 +61,7 @@ pub(super) fn leading(text: &str) -> Option<Timestamp> {
 
 /// The end of the period that a cell covers: a date without a time means the whole day.
 pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
-    const DAY_S: i64 = 86_400;
+    const DAY_S: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
     let is_epoch = cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit());
     let is_day = !is_epoch && !cell.contains(':') && time.as_second() % DAY_S == 0;
     if is_day { Timestamp::from_second(time.as_second() + DAY_S - 1).unwrap_or(time) } else { time }

@@ -2,14 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{HandlingRules, Marking, MarkingError, Tlp};
 use data_encoding::HEXLOWER;
 
 /// The purpose that a marking must state before a hub offers the marked values for private matching.
 pub const MATCHABLE_PURPOSE: &str = "private-matching";
 /// Seconds after which every holder destroys a message.
-pub const LIFETIME_S: u64 = 2 * 86_400;
+pub const LIFETIME_S: u64 = 2 * SECONDS_PER_DAY;
 /// The numbers of elements that a query or an answer can have.
 pub const QUERY_SIZES: [usize; 3] = [16, 128, 1_024];
 /// Minimum number of tags in an offer, and the number packed into each JSON string.

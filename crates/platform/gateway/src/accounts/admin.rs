@@ -9,7 +9,7 @@ use cresset_interop::observable::Mailbox;
 use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
-use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
+use cresset_protocol::ids::{GroupId, ObjectUuid, SECONDS_PER_DAY, SpkiDigest, UnixSeconds};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
@@ -21,12 +21,11 @@ use super::{
 };
 use crate::hub_info::HubInfo;
 
-pub(super) const DAY_S: u64 = 86_400;
 const KEY_DAYS_MAX: u64 = 730;
 /// An officer may need the key only once a year, and it can neither sign nor read content.
 const OFFICER_KEY_DAYS_MAX: u64 = 5_500;
 /// How long old keys stay valid after a rotation, so that nobody is locked out while the new one is deployed.
-const OVERLAP_S: u64 = 14 * DAY_S;
+const OVERLAP_S: u64 = 14 * SECONDS_PER_DAY;
 
 /// Adds, changes and lists accounts.
 pub struct AccountAdmin {
@@ -229,7 +228,7 @@ fn end_within(now: UnixSeconds, days: u64, days_max: u64) -> Result<UnixSeconds>
     if !(1..=days_max).contains(&days) {
         return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {days_max} days")));
     }
-    Ok(UnixSeconds(now.0.saturating_add(days * DAY_S)))
+    Ok(UnixSeconds(now.0.saturating_add(days * SECONDS_PER_DAY)))
 }
 
 /// Returns the address in canonical form. Accepts a display name, as in `Grid SOC <soc@grid.example>`.

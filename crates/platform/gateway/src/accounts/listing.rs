@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use cresset_interop::assets::Asset;
 use cresset_interop::observable::Observable;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::Deserialize;
 
-use super::admin::{DAY_S, account_kind, summary};
+use super::admin::{account_kind, summary};
 use super::{Account, AccountAdmin, AccountKind, AccountList};
 
 /// An account filter. The default selects all accounts, sorted by id. Any other query sorts by organisation and name.
@@ -46,7 +47,8 @@ impl AccountAdmin {
     /// Returns all matches, ignoring `offset` and `limit`.
     pub(super) fn matching(&self, query: &AccountQuery) -> Vec<Arc<Account>> {
         let search = query.search.as_deref().map(|text| (text.trim().to_lowercase(), Observable::read(text)));
-        let deadline = query.expiring_days.map(|days| self.hub.now().0.saturating_add(days.saturating_mul(DAY_S)));
+        let deadline =
+            query.expiring_days.map(|days| self.hub.now().0.saturating_add(days.saturating_mul(SECONDS_PER_DAY)));
         let is_match = |account: &&Arc<Account>| {
             let ends_by = |time: u64| account.is_enabled() && account.keys.iter().all(|key| key.expires.0 <= time);
             query.kind.is_none_or(|kind| account_kind(account) == kind)

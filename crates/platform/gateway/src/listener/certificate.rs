@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cresset_hub::state::data_dir::{self, DataDirError};
 use cresset_hub::state::folder::StateDirectory;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, date_time_ymd};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -17,7 +17,7 @@ const CERTIFICATE: &str = "certificate.pem";
 const KEY: &str = "key.pem";
 const PEM_BYTES_MAX: usize = 1 << 20;
 /// Lifetime of a self-signed certificate. Clients pin it, so frequent rotation would only break them.
-const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * 86_400;
+const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * SECONDS_PER_DAY;
 
 /// Certificate chain, leaf first, and the leaf's key.
 pub(super) struct ServerTlsIdentity {

@@ -141,7 +141,7 @@ fn admission_holds_what_should_not_have_come() {
         no("admit-not-active")
     );
     assert_eq!(ask(&Marking::new(Tlp::Red), hub(), situation()), no("admit-red-direct"));
-    assert!(ask(&Marking::new(Tlp::Red), hub(), DecisionContext { direct: true, ..situation() }).0);
+    assert!(ask(&Marking::new(Tlp::Red), hub(), situation().with_direct_delivery(true)).0);
     assert_eq!(
         ask(
             &stated(HandlingRules { classifications: BTreeSet::from(["x".into()]), ..HandlingRules::new(Tlp::Green) }),

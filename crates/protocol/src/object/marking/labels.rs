@@ -27,6 +27,23 @@ impl Tlp {
     /// Every label, ascending by strictness.
     pub const ALL: [Self; 5] = [Self::Clear, Self::Green, Self::Amber, Self::AmberStrict, Self::Red];
 
+    /// Parses a label that a user gives in an option, a query or a form, such as `amber` or `TLP:AMBER+STRICT`.
+    ///
+    /// Case and spaces are ignored, and TLP 1.0's `white` is CLEAR. This is too lenient for labels in documents and
+    /// policies, where an unknown spelling must not permit sharing.
+    pub fn from_user_input(text: &str) -> Option<Self> {
+        let name = text.trim().to_uppercase().replace(' ', "");
+        match name.trim_start_matches("TLP:") {
+            "CLEAR" | "WHITE" => Some(Self::Clear),
+            "GREEN" => Some(Self::Green),
+            "AMBER" => Some(Self::Amber),
+            // In a query string, an unescaped `+` arrives as a space.
+            "AMBER+STRICT" | "AMBER-STRICT" | "AMBERSTRICT" => Some(Self::AmberStrict),
+            "RED" => Some(Self::Red),
+            _ => None,
+        }
+    }
+
     /// The label as FIRST writes it.
     pub const fn label(self) -> &'static str {
         match self {
@@ -140,4 +157,23 @@ pub enum HeldReason {
     /// A classification mark.
     #[n(2)]
     Classified,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Tlp;
+
+    #[test]
+    fn user_input_names_exactly_one_label_in_any_usual_spelling() {
+        for tlp in Tlp::ALL {
+            assert_eq!(Tlp::from_user_input(tlp.label()), Some(tlp));
+        }
+        assert_eq!(Tlp::from_user_input("tlp:white"), Some(Tlp::Clear));
+        for text in ["amber+strict", "amber-strict", "Amber Strict", " TLP: amber + strict "] {
+            assert_eq!(Tlp::from_user_input(text), Some(Tlp::AmberStrict), "{text}");
+        }
+        for text in ["", "tlp:", "amber+", "amber strct", "green red", "pap:green"] {
+            assert_eq!(Tlp::from_user_input(text), None, "{text}");
+        }
+    }
 }

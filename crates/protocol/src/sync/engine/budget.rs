@@ -1,6 +1,6 @@
 //! Rate limits for announcements and fork handling.
 
-use crate::ids::UnixSeconds;
+use crate::ids::{SECONDS_PER_DAY, UnixSeconds};
 
 /// Checkpoints of one origin that are verified in a burst; refilled at [`CHECKPOINTS_PER_S`].
 pub const CHECKPOINT_BURST: u32 = 100;
@@ -15,7 +15,7 @@ pub const EVIDENCE_PER_S: u32 = 1;
 /// Initial back-off between repeated actions on a forked log, in seconds. It doubles each time.
 pub const FORK_PAUSE_S: u64 = 10;
 /// Maximum back-off for actions on a forked log, in seconds.
-pub const FORK_PAUSE_S_MAX: u64 = 86_400;
+pub const FORK_PAUSE_S_MAX: u64 = SECONDS_PER_DAY;
 /// Maximum number of accused logs with unverified evidence, per reporting log.
 pub const UNJUDGED_MAX: usize = 32;
 

@@ -1,6 +1,5 @@
 use super::rows::{PAGE, kind_prefix};
-use super::update::TABLE_SIZE_MAX;
-use crate::catalog::tests::{entry, find, open, reception, record};
+use crate::catalog::tests::{entry, find, open, open_with_table_size_max, reception, record};
 use crate::catalog::{CatalogEntry, Term, rebuild};
 use crate::objects::put_objects;
 use crate::record::ObjectRecord;
@@ -91,8 +90,9 @@ fn editions_with_churn_are_located_and_leave_nothing_behind() {
 #[test]
 fn a_version_that_does_not_fit_the_table_is_found_and_erased() {
     let dir = tempfile::tempdir().unwrap();
-    let store = open(dir.path());
-    let half = TABLE_SIZE_MAX as u64 / 2;
+    let size_max: usize = 1 << 14;
+    let store = open_with_table_size_max(dir.path(), size_max);
+    let half = size_max as u64 / 2;
     let second = Vec::from_iter(half..2 * half);
     store.receive(vec![edition(&store, 1, &Vec::from_iter(0..half)), edition(&store, 2, &second)]).unwrap();
     assert_eq!((locate(&store, 1, 7), locate(&store, 2, half)), (Some(vec![7]), None));

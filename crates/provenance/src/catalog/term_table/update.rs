@@ -18,8 +18,6 @@ use crate::schema::{Cf, Key, range_end};
 const STRETCH_LENGTH_MIN: usize = 4;
 /// A new segment absorbs the one before it unless that has at least this many times its pages.
 const SEGMENT_RATIO: usize = 2;
-/// Maximum pairs and stretches of all versions together, because every change loads the whole table under the commit lock.
-pub(super) const TABLE_SIZE_MAX: usize = if cfg!(test) { 1 << 14 } else { 1 << 22 };
 const BATCH_BYTES: usize = 1 << 20;
 
 /// All rows of the table to which the version `object` belongs.
@@ -49,7 +47,7 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     }
 
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
-    if stored.len() + stretches + added.len() > TABLE_SIZE_MAX {
+    if stored.len() + stretches + added.len() > batch.db().term_table_size_max {
         table.keep_in(batch);
         return Ok(false);
     }

@@ -2,9 +2,10 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use cresset_hub::text::time;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde_json::json;
 
-use super::{DAY_S, GREEN, TEXT, attribute, event_of, mark_benign, start};
+use super::{GREEN, TEXT, attribute, event_of, mark_benign, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn urls_without_a_scheme_are_merged_and_match_nothing_more() {
@@ -34,7 +35,7 @@ async fn a_limit_keeps_the_highest_scores() {
     let now = hub.context.hub.now().0;
     let domains = [("a", 25), ("m", 0), ("z", 20), ("y", 20)].map(|(name, days)| {
         let mut domain = attribute("domain", &format!("{name}.example"));
-        domain["last_seen"] = json!(time(now - days * DAY_S));
+        domain["last_seen"] = json!(time(now - days * SECONDS_PER_DAY));
         domain
     });
     hub.publish(MISP_MEDIA_TYPE, event_of(1, now, &domains, GREEN)).await;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 
-use super::{DAY_S, GREEN, TEXT, attribute, event_of, uuid, withdraw};
+use super::{GREEN, TEXT, attribute, event_of, uuid, withdraw};
 use crate::blocklist::growth::GROWTH_LIMIT_MIN;
 use crate::{BlockLists, FeedsGateway, GrowthAction, ListingStatus};
 
@@ -20,7 +21,7 @@ struct Bench {
 
 impl Bench {
     fn of(mut hub: TestGateway, key: String) -> Self {
-        let feeds = Arc::new(FeedsGateway::new(&hub.context));
+        let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, super::PASS_STEP));
         hub.mount(feeds.clone());
         Self { hub, lists: feeds.block_lists.clone(), key }
     }
@@ -89,7 +90,7 @@ async fn waiting_and_decisions_outlast_time_and_restarts() {
     let bench = Bench::in_use().await;
     bench.publish(2, 1, 100..106, GREEN).await;
     bench.publish(3, 1, 200..206, GREEN).await;
-    bench.hub.hub.pass(2 * DAY_S);
+    bench.hub.hub.pass(2 * SECONDS_PER_DAY);
     bench.check();
     assert_eq!(bench.counts().await, (26, 6));
     assert_eq!(bench.order(GrowthAction::Reject), 6);
@@ -110,11 +111,11 @@ async fn known_values_and_ordinary_days_are_no_growth() {
     let bench = Bench::in_use().await;
     bench.publish(1, 3, 0..25, GREEN).await;
     assert_eq!(bench.counts().await, (25, 0), "a new version adds only its new values");
-    bench.hub.hub.pass(2 * DAY_S);
+    bench.hub.hub.pass(2 * SECONDS_PER_DAY);
     bench.check();
     bench.publish(2, 1, 0..34, GREEN).await;
     assert_eq!(bench.counts().await, (34, 0), "so does a list that repeats another");
-    bench.hub.hub.pass(2 * DAY_S);
+    bench.hub.hub.pass(2 * SECONDS_PER_DAY);
     bench.check();
     withdraw(&bench.hub, 1);
     assert_eq!(bench.counts().await, (34, 0), "what was accepted is not judged again");
@@ -157,7 +158,7 @@ async fn an_edit_does_not_let_a_waiting_object_pass() {
 async fn the_changes_of_an_object_that_never_rests_do_not_add_up() {
     let bench = Bench::in_use().await;
     for edition in 1..10 {
-        bench.hub.hub.pass(DAY_S * 3 / 4);
+        bench.hub.hub.pass(SECONDS_PER_DAY * 3 / 4);
         bench.publish(1, 1 + 2 * edition as u64, 2 * edition..2 * edition + 20, GREEN).await;
         bench.check();
         assert_eq!(bench.counts().await, (20, 0), "edition {edition}");

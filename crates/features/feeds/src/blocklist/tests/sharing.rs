@@ -19,7 +19,7 @@ use crate::FeedsGateway;
 /// A hub with the keys of the constituents Grid, Bank and Port.
 async fn start() -> (TestGateway, Arc<FeedsGateway>, [String; 3]) {
     let mut hub = TestGateway::start().await;
-    let feeds = Arc::new(FeedsGateway::new(&hub.context));
+    let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, super::PASS_STEP));
     hub.mount(feeds.clone());
     let keys = ["Grid", "Bank", "Port"].map(|name| hub.account_of(name, AccountKind::Constituent, &[]));
     (hub, feeds, keys)

@@ -1,7 +1,7 @@
 //! An unchanged file is published again with stricter options.
 
 use cresset_interop::Formats;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
@@ -12,7 +12,6 @@ use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::withdrawal::tests::{event, replicate};
 
-const DAY: u64 = 86_400;
 const LIST: &[u8] = b"one.evil.example\ntwo.evil.example\n";
 
 async fn send(hub: &TestHub, file: &[u8], query: Value) -> Result<PublishResponse, ServiceError> {
@@ -28,7 +27,7 @@ fn current(hub: &HubServices, object: &PublishedObject) -> Option<ObjectRecord> 
 }
 
 fn in_days(hub: &TestHub, days: u64) -> UnixSeconds {
-    UnixSeconds(hub.services.log.now().0 + days * DAY)
+    UnixSeconds(hub.services.log.now().0 + days * SECONDS_PER_DAY)
 }
 
 fn text(time: UnixSeconds) -> String {

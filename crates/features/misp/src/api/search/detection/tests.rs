@@ -5,12 +5,12 @@ use cresset_gateway::fixture::TestGateway;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde_json::{Value, json};
 
 use crate::MispGateway;
 use crate::contributions::Contributions;
 
-const DAY: u64 = 86_400;
 const PAST: &str = "2020-02-01T00:00:00Z";
 const FUTURE: &str = "2099-01-01T00:00:00Z";
 const HASH: &str = "0123456789abcdef0123456789abcdef";
@@ -178,7 +178,8 @@ async fn an_expiry_sighting_takes_effect_at_its_time_until_the_next_report() {
 #[tokio::test(flavor = "multi_thread")]
 async fn decay_parameters_work_as_in_misp() {
     let hub = Hub::start().await;
-    let aged = |attribute: Value, days: u64| with(attribute, "timestamp", (hub.now() - days * DAY).to_string());
+    let aged =
+        |attribute: Value, days: u64| with(attribute, "timestamp", (hub.now() - days * SECONDS_PER_DAY).to_string());
     let hash = json!({ "type": "md5", "category": "Payload delivery", "value": HASH, "to_ids": true });
     let attributes = json!([aged(domain("month.example"), 30), aged(domain("old.example"), 60), aged(hash, 900)]);
     hub.publish(1, "tlp:green", attributes).await;
@@ -213,7 +214,7 @@ async fn decay_parameters_work_as_in_misp() {
 async fn a_hidden_report_changes_no_score() {
     let hub = Hub::start().await;
     let constituent = hub.test.account_of("Grid", AccountKind::Constituent, &[]);
-    let old = with(domain("a.example"), "timestamp", (hub.now() - 30 * DAY).to_string());
+    let old = with(domain("a.example"), "timestamp", (hub.now() - 30 * SECONDS_PER_DAY).to_string());
     hub.publish(1, "tlp:green", json!([old])).await;
     hub.publish(2, "tlp:amber+strict", json!([domain("a.example")])).await;
     assert_eq!((hub.score(&constituent, "a.example").await, hub.score(&hub.key, "a.example").await), (40, 80));

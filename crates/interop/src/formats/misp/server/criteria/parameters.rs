@@ -1,5 +1,6 @@
 //! Reads search parameters. Each is applied or rejected, because ignoring a filter would return too many results.
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde_json::Value;
 
 use crate::formats::misp::server::Fields;
@@ -211,8 +212,7 @@ impl TimeFilter {
 
     /// Rounds the start down to midnight, because event dates have no time of day.
     pub(super) fn in_days(self) -> Self {
-        const DAY_S: u64 = 86_400;
-        Self { from: self.from.map(|seconds| seconds / DAY_S * DAY_S), ..self }
+        Self { from: self.from.map(|seconds| seconds / SECONDS_PER_DAY * SECONDS_PER_DAY), ..self }
     }
 
     pub(super) fn and(self, other: Self) -> Self {
