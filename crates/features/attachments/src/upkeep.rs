@@ -11,7 +11,7 @@ use cresset_hub::catalog::manifests::ManifestStatus;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_tasks::block_in_place;
 
@@ -28,9 +28,9 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// Number of periods between comparisons of all files with their manifests.
 const PERIODS_PER_SWEEP: usize = 10;
 /// How long this hub's content is kept without a manifest. After a restore, peers may still return the manifest.
-const ORPHAN_KEPT_S: u64 = 7 * 86_400;
+const ORPHAN_KEPT_S: u64 = 7 * SECONDS_PER_DAY;
 /// Maximum age of attachments to prefetch, so that enabling prefetching does not download the whole backlog.
-const PREFETCH_AGE_MAX_S: u64 = 7 * 86_400;
+const PREFETCH_AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
 
 pub(crate) struct AttachmentMaintenance {
     pub(crate) context: Arc<AttachmentContext>,

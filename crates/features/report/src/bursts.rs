@@ -5,10 +5,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
-use crate::activity::{DAY_S, DailyCount, HISTORY_DAYS, HubCountries};
+use crate::activity::{DailyCount, HISTORY_DAYS, HubCountries};
 use crate::selection::{ActivitySelection, LinkedCount};
 
 /// The minimum number of earlier weeks needed to detect a burst.
@@ -100,7 +101,7 @@ impl Bursts {
         let mut found = Vec::new();
         for weeks_ago in 0..judged_weeks {
             let end_day = (last_day + 1).saturating_sub(7 * weeks_ago as u64);
-            let week = scope.reported_during(end_day.saturating_sub(7) * DAY_S..end_day * DAY_S);
+            let week = scope.reported_during(end_day.saturating_sub(7) * SECONDS_PER_DAY..end_day * SECONDS_PER_DAY);
 
             for (&(dimension, name), series) in &series_by_name {
                 // Ignore the weeks before a hub joined.

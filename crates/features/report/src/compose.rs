@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use cresset_alerts::AlertService;
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{Class, class_name};
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_ui::text;
 
-use crate::activity::{DAY_S, DailyCount};
+use crate::activity::DailyCount;
 use crate::bursts::Bursts;
 use crate::comparison::PeriodCorrelation;
 use crate::developments::{COMPARED_MAX, REPORT_FORMATS, reports, warnings};
@@ -231,7 +231,7 @@ fn list_counted_parts<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [Counted
         CountedPart {
             part: ReportPart::Earlier,
             counts: earlier.collect(),
-            selection: period.selection.reported_during(compared_from * DAY_S..period.time_span().start),
+            selection: period.selection.reported_during(compared_from * SECONDS_PER_DAY..period.time_span().start),
         },
     ]
 }
@@ -326,7 +326,10 @@ fn list_draft_warnings(
         && changed < period_start
         && !is_empty
     {
-        warnings.push(format!("The draft was last changed on {}, before this period.", text::date(changed / DAY_S)));
+        warnings.push(format!(
+            "The draft was last changed on {}, before this period.",
+            text::date(changed / SECONDS_PER_DAY)
+        ));
     }
 
     if lacks_texts {
@@ -388,7 +391,7 @@ fn withdrawals(
 
         latest.push(ReportedWithdrawal {
             object,
-            day: text::date(stats.withdrawn.unwrap_or(stats.time).0 / DAY_S),
+            day: text::date(stats.withdrawn.unwrap_or(stats.time).0 / SECONDS_PER_DAY),
             class: class.map_or("unknown", class_name).to_owned(),
         });
     }

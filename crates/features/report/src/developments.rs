@@ -10,10 +10,9 @@ use cresset_hub::text::clean;
 use cresset_interop::dates::StatedDates;
 use cresset_interop::sector::Sectors;
 use cresset_interop::topic::topics;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text;
 
-use crate::activity::DAY_S;
 use crate::activity::term::{ActivityTermKey, TermKeyKind};
 use crate::draft::EntryState;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
@@ -76,7 +75,7 @@ fn describe_alert(alert: &Alert, mut object: CitedObject, stored_at: u64) -> Rep
     ReportedAlert {
         object,
         severity: alert.severity,
-        day: text::date(stored_at / DAY_S),
+        day: text::date(stored_at / SECONDS_PER_DAY),
         countries: alert.countries.iter().map(|name| clean(name)).collect(),
         sectors: alert.sectors.iter().map(|name| clean(name)).collect(),
     }
@@ -249,7 +248,7 @@ fn describe(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>
     let times = ObjectTimes::new(StatedDates::of(*schema, view.units()), opened.received);
     let development = Development {
         object: opened.named.clone(),
-        day: text::date(times.reported / DAY_S),
+        day: text::date(times.reported / SECONDS_PER_DAY),
         is_undated: times.is_undated,
         subjects: names,
         sectors: sectors.iter().map(text::sector_name).collect(),

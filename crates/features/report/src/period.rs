@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_ui::text;
 
-use crate::activity::{ActivitySnapshot, DAY_S, DailyCount, HISTORY_DAYS, HubCountries};
+use crate::activity::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 use crate::model::CountRow;
 use crate::request::ValidatedReportRequest;
 use crate::selection::ActivitySelection;
@@ -33,11 +34,11 @@ struct PeriodSums {
 impl ReportPeriod {
     pub(crate) fn new(snapshot: &ActivitySnapshot, request: &ValidatedReportRequest, now: u64) -> Self {
         let ValidatedReportRequest { first_day, last_day, audience, .. } = *request;
-        let span = first_day * DAY_S..(last_day + 1) * DAY_S;
+        let span = first_day * SECONDS_PER_DAY..(last_day + 1) * SECONDS_PER_DAY;
         Self {
             first_day,
             last_day,
-            first_known_day: (now / DAY_S).saturating_sub(HISTORY_DAYS),
+            first_known_day: (now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS),
             selection: ActivitySelection::default().for_audience(audience).reported_during(span),
             counts: snapshot.daily(Some(audience), last_day + 1, now),
         }
@@ -86,7 +87,8 @@ impl ReportPeriod {
         for day in self.first_day..=self.last_day {
             let counts = self.counts_since(day).iter().take_while(|count| count.day == day);
             let objects = counts.map(|count| count.objects).sum();
-            let figure = self.selection.reported_during(day * DAY_S..(day + 1) * DAY_S).figure(objects);
+            let figure =
+                self.selection.reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY).figure(objects);
             rows.push(CountRow { name: text::date(day), figure, before: None });
         }
         rows

@@ -1,13 +1,13 @@
 //! Report requests and their validation.
 
 use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::activity::{DAY_S, HISTORY_DAYS};
+use crate::activity::HISTORY_DAYS;
 use crate::audience::ReportAudience;
-use crate::selection::parse_tlp;
 
 /// The longest period.
 pub const DAYS_MAX: u64 = 90;
@@ -63,7 +63,7 @@ impl ReportRequest {
     /// Checks the period and the assessment, and resolves the defaults. Fails if the assessment's label is stricter
     /// than the report may be.
     pub(crate) fn check(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
-        let today = now / DAY_S;
+        let today = now / SECONDS_PER_DAY;
         if !(1..=DAYS_MAX).contains(&self.days) {
             return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
         }
@@ -111,7 +111,7 @@ fn day(text: &str) -> Result<u64, ServiceError> {
     let start = format!("{text}T00:00:00Z").parse::<jiff::Timestamp>().ok();
     let seconds = start.and_then(|start| u64::try_from(start.as_second()).ok());
     let invalid = || ServiceError::usage("the last day is not a date").hint("write it as 2027-03-07");
-    Ok(seconds.ok_or_else(invalid)? / DAY_S)
+    Ok(seconds.ok_or_else(invalid)? / SECONDS_PER_DAY)
 }
 
 /// A text as the report keeps it: trimmed, and with Unix line ends.
@@ -120,7 +120,7 @@ pub(crate) fn plain_text(text: &str) -> String {
 }
 
 pub(crate) fn report_tlp(text: &str) -> Result<Tlp, ServiceError> {
-    parse_tlp(text).filter(|tlp| *tlp != Tlp::Red).ok_or_else(|| {
+    Tlp::from_user_input(text).filter(|tlp| *tlp != Tlp::Red).ok_or_else(|| {
         ServiceError::usage("invalid TLP label for a report").hint("use clear, green, amber or amber+strict")
     })
 }

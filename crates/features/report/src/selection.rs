@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
 use cresset_interop::sector::Sectors;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use url::form_urlencoded;
 use crate::activity::fact::ObjectStats;
 use crate::activity::postings::Posting;
 use crate::activity::term::ActivityTermKey;
-use crate::activity::{ActivitySnapshot, CountedObject, DAY_S, HubCountries};
+use crate::activity::{ActivitySnapshot, CountedObject, HubCountries};
 use crate::audience::ReportAudience;
 
 /// The country placeholder for anonymous hubs.
@@ -90,7 +91,7 @@ impl ActivitySelection {
             "to" => self.span.end = value.parse().ok()?,
             "reported_from" => self.reported.start = value.parse().ok()?,
             "reported_to" => self.reported.end = value.parse().ok()?,
-            "min_tlp" => self.min_tlp = Some(parse_tlp(value)?),
+            "min_tlp" => self.min_tlp = Some(Tlp::from_user_input(value)?),
             "withdrawn" => self.is_withdrawn = value.parse().ok()?,
             "indicators" => self.has_indicators = value.parse().ok()?,
             "country" => self.countries = parse_names(value)?,
@@ -98,7 +99,7 @@ impl ActivitySelection {
             "format" => self.formats = parse_names(value)?,
             "term" => self.terms = parse_term_keys(value)?,
             "shared" => self.audience.get_or_insert_default().is_shared = value.parse().ok()?,
-            "max_tlp" => self.audience.get_or_insert_default().ceiling = parse_tlp(value)?,
+            "max_tlp" => self.audience.get_or_insert_default().ceiling = Tlp::from_user_input(value)?,
             _ => {}
         }
         Some(())
@@ -189,8 +190,8 @@ impl ActivitySelection {
     /// Describes the time range, for display.
     pub fn period(&self) -> String {
         let days = |span: &Range<u64>| {
-            let first = text::date(span.start / DAY_S);
-            let last = text::date(span.end.saturating_sub(1) / DAY_S);
+            let first = text::date(span.start / SECONDS_PER_DAY);
+            let last = text::date(span.end.saturating_sub(1) / SECONDS_PER_DAY);
             match span.end {
                 u64::MAX => format!("since {first}"),
                 _ if first == last => first,
@@ -200,7 +201,11 @@ impl ActivitySelection {
         if self.reported == ALWAYS {
             text::sentence(days(&self.span))
         } else if self.reported.start == 0 {
-            format!("Received {}, and reported before {}", days(&self.span), text::date(self.reported.end / DAY_S))
+            format!(
+                "Received {}, and reported before {}",
+                days(&self.span),
+                text::date(self.reported.end / SECONDS_PER_DAY)
+            )
         } else {
             format!("Reported {}", days(&self.reported))
         }
@@ -298,12 +303,6 @@ impl ActivitySelection {
         };
         Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
     }
-}
-
-/// Reads `amber+strict` or `TLP:AMBER+STRICT`. An unescaped plus sign arrives from a URL as a space.
-pub(crate) fn parse_tlp(text: &str) -> Option<Tlp> {
-    let name = text.trim().to_lowercase().replace([' ', '-'], "+");
-    Tlp::ALL.into_iter().find(|tlp| tlp_name(*tlp) == name.trim_start_matches("tlp:"))
 }
 
 pub(crate) fn tlp_name(tlp: Tlp) -> String {

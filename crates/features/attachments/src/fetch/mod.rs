@@ -10,7 +10,7 @@ use std::time::Duration;
 use cresset_hub::error::ServiceError;
 use cresset_network::{AttachmentPiece, RequestError, RequestRejection, STREAMS_PER_HUB_MAX};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_tasks::{JoinSetExt, block_in_place};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -33,9 +33,9 @@ const RETRIES_MAX: u32 = 3;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long a failed fetch keeps its reserved disk space.
-const FAILED_KEPT_S: u64 = 86_400;
+const FAILED_KEPT_S: u64 = SECONDS_PER_DAY;
 /// How long a stalled fetch keeps its reserved disk space.
-const STALLED_KEPT_S: u64 = 7 * 86_400;
+const STALLED_KEPT_S: u64 = 7 * SECONDS_PER_DAY;
 
 struct AttachmentFetchState {
     item: FileEntry,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::queues::QueueNumber;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use super::request::NewUpload;
 use super::session::UploadSession;
 
 /// How long an upload is kept after its last append.
-const KEPT_S: u64 = 86_400;
+const KEPT_S: u64 = SECONDS_PER_DAY;
 /// The expiry is extended by at least this much or not at all, which avoids a write per append.
 const EXTENSION_MIN_S: u64 = 600;
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use cresset_gateway::HubInfo;
 use cresset_hub::access::ReadCheckpoint;
 use cresset_interop::sector::Sectors;
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::fact::{DAY_S, ObjectStats, VisibleTotals};
+use super::fact::{ObjectStats, VisibleTotals};
 use super::indicators::Participation;
 use super::postings::{Posting, Postings};
 use super::term::hash;
@@ -81,7 +81,7 @@ impl ActivitySnapshot {
     ) -> Self {
         let mut objects: Vec<Arc<ObjectStats>> = objects.cloned().collect();
         objects.sort_by_cached_key(|stats| stats.time);
-        let participation = Participation::of(&objects, sampling, at.0 / DAY_S);
+        let participation = Participation::of(&objects, sampling, at.0 / SECONDS_PER_DAY);
 
         let mut class_numbers = BTreeMap::new();
         let mut classes = Vec::new();
@@ -187,8 +187,8 @@ impl HubCountries {
 
 /// The days on which an object was reported and arrived. All reports from before the counted history share day 0.
 pub(super) fn days_of(reported: UnixSeconds, arrival: UnixSeconds) -> (u64, u64) {
-    let day = reported.0 / DAY_S;
-    let arrived = arrival.0 / DAY_S;
+    let day = reported.0 / SECONDS_PER_DAY;
+    let arrived = arrival.0 / SECONDS_PER_DAY;
     (if day + HISTORY_DAYS < arrived { 0 } else { day }, arrived)
 }
 

@@ -7,13 +7,12 @@ use cresset_hub::access::{ReadCheckpoint, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::Formats;
 use cresset_interop::sector::Sectors;
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
 use super::arrival::{Arrival, newest};
 use super::counts::{DailyCount, HISTORY_DAYS, days_of};
 use super::extract::{ActivityExtract, ActivityRow, reported};
-use super::fact::DAY_S;
 use super::viewers::Tally;
 
 /// What the objects of a [`DailyCount`] share.
@@ -55,8 +54,8 @@ impl Tally for DailyTally {
     fn update(&mut self, reader: &Reader<'_>, context: &GatewayContext) -> Result<Option<DailySnapshot>, ServiceError> {
         // Take the checkpoint, so that a failure forces a full reread.
         let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
-        let first_day = (context.hub.now().0 / DAY_S).saturating_sub(HISTORY_DAYS);
-        let since = UnixSeconds(first_day * DAY_S);
+        let first_day = (context.hub.now().0 / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS);
+        let since = UnixSeconds(first_day * SECONDS_PER_DAY);
         let formats = context.access.formats();
 
         // Without a list of changes, count everything again.

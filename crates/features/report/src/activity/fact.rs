@@ -15,9 +15,6 @@ use super::extract::{ActivityRow, IndicatorRow, reported};
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash};
 use crate::audience::{ReportAudience, ReportMarking};
 
-/// Seconds of a day.
-pub const DAY_S: u64 = 86_400;
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ObjectAttribution {
     /// `None` if policy withholds the origin.

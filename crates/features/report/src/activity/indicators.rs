@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 
-use super::fact::{DAY_S, ObjectStats, SharingDelay};
+use super::fact::{ObjectStats, SharingDelay};
 
 /// The number of seven-day weeks that the metrics cover, ending today.
 pub const WEEKS: usize = 13;
@@ -100,7 +100,7 @@ impl Participation {
                 }
             }
 
-            let weeks_ago = usize::try_from(today.saturating_sub(stats.time.0 / DAY_S) / 7).unwrap_or(WEEKS);
+            let weeks_ago = usize::try_from(today.saturating_sub(stats.time.0 / SECONDS_PER_DAY) / 7).unwrap_or(WEEKS);
             let Some(week) = (WEEKS - 1).checked_sub(weeks_ago) else { continue };
             let Some(hub) = stats.source.hub else { continue };
             hubs.entry(hub).or_default().add(stats, week, first_reported);

@@ -28,7 +28,6 @@ pub(crate) use counts::CountedObject;
 pub use counts::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 pub use daily::DailySnapshot;
 use daily::DailyTally;
-pub use fact::DAY_S;
 use tally::ActivityTally;
 pub(crate) use viewers::OUTPUT;
 use viewers::ViewerTallies;

@@ -7,13 +7,13 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{ObjectHandle, ReadCheckpoint, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::WarningLists;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use super::arrival::{Arrival, newest};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
 use super::extract::{ActivityExtract, ActivityRow};
-use super::fact::{DAY_S, ObjectAttribution, ObjectStats};
+use super::fact::{ObjectAttribution, ObjectStats};
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash, repeated};
 use super::viewers::Tally;
 
@@ -70,8 +70,8 @@ impl Tally for ActivityTally {
         let (checkpoint, changed) = reader.changed_since(last_checkpoint.as_ref())?;
 
         let now = context.hub.now();
-        let today = now.0 / DAY_S;
-        let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * DAY_S);
+        let today = now.0 / SECONDS_PER_DAY;
+        let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
         let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_basis_of(&checkpoint));
         let guard = context.publisher.benign.guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };

@@ -3,7 +3,7 @@ use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::access::Extractor;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use serde_json::{Value, json};
 
 use super::indicators::ParticipationMetrics;
@@ -66,7 +66,7 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     seen["first_seen"] =
         jiff::Timestamp::from_second(bench.hub.context.hub.now().0 as i64 - 600).unwrap().to_string().into();
     bench.publish(1, "Grid", &["tlp:green", "misp-galaxy:sector=\"Electric\""], vec![seen, domain("two")]).await;
-    bench.hub.hub.pass(8 * DAY_S);
+    bench.hub.hub.pass(8 * SECONDS_PER_DAY);
     bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
     let extractors = [Extractor::of::<extract::ActivityExtract>()];
     cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
@@ -128,7 +128,7 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
     let counted = cresset_tasks::block_in_place(|| {
         tally.update(&reader, &peer).unwrap();
         tally.shed_terms(2);
-        bench.hub.hub.pass(DAY_S);
+        bench.hub.hub.pass(SECONDS_PER_DAY);
         tally.update(&reader.refreshed(), &peer).unwrap().unwrap()
     });
     let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.stats));

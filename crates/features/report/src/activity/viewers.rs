@@ -7,9 +7,8 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, ReadCheckpoint, ReadLane, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, ExportSurface};
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use parking_lot::Mutex;
-
-use super::fact::DAY_S;
 
 /// The kind of output that policy is asked to allow for counts and reports.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None);
@@ -28,7 +27,7 @@ const VIEWERS_MAX: usize = 8;
 /// Polling interval while waiting for a free tally slot.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 /// Unused tallies are dropped after this time, which is longer than the interval of a weekly report.
-const IDLE_MAX: Duration = Duration::from_secs(8 * DAY_S);
+const IDLE_MAX: Duration = Duration::from_secs(8 * SECONDS_PER_DAY);
 
 /// Running statistics of what one kind of viewer sees.
 pub(super) trait Tally: Default + Send + 'static {

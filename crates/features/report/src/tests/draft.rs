@@ -6,14 +6,13 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 use cresset_hub::withdrawal::Class;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::fixture::Browser;
 use cresset_ui::text;
 use serde_json::{Value, json};
 
 use super::bench::*;
-use crate::activity::DAY_S;
 use crate::{DraftView, ReportRequest};
 
 const CVE: &str = "CVE-2024-1001";
@@ -145,13 +144,13 @@ async fn a_comment_follows_a_value_that_is_raised_and_ignores_one_that_is_added(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_comment_keeps_its_label_and_waits_for_an_embargo() {
     let bench = Bench::start().await;
-    let embargo = format!("cresset:not-before=\"{}\"", text::date(bench.hub.context.hub.now().0 / DAY_S + 2));
+    let embargo = format!("cresset:not-before=\"{}\"", text::date(bench.hub.context.hub.now().0 / SECONDS_PER_DAY + 2));
     bench.publish(1, "Grid", &["tlp:clear"], vec![domain("a", &[]), domain("soon", &[&embargo])]).await;
     decide(&bench, json!({ "id": id(1), "comment": "It names a second host." })).await;
     let shows = async |request| bench.bytes(drafted(request)).await.contains("second host");
     assert!(shows(ReportRequest::default()).await && !shows(up_to("green")).await);
 
-    bench.hub.hub.pass(3 * DAY_S);
+    bench.hub.hub.pass(3 * SECONDS_PER_DAY);
     edit(&bench, json!({ "texts": { "label": "clear" } })).await.unwrap();
     assert!(shows(up_to("green")).await && !shows(up_to("clear")).await);
 }
@@ -262,7 +261,7 @@ async fn a_pinned_feed_outlives_its_editions_until_it_is_dropped() {
     assert!(bench.bytes(drafted(ReportRequest::default())).await.contains("Worth following."));
 
     // Now only its pin keeps it in the report.
-    bench.hub.hub.pass(10 * DAY_S);
+    bench.hub.hub.pass(10 * SECONDS_PER_DAY);
     decide(&bench, json!({ "id": feed, "state": "dropped" })).await;
     assert!(!bench.bytes(drafted(ReportRequest::default())).await.contains("Worth following."));
 }

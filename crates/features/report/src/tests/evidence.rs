@@ -3,11 +3,11 @@
 use cresset_analysis::reference::ReferenceStore;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_ui::text;
 use serde_json::{Value, json};
 
 use super::bench::*;
-use crate::activity::DAY_S;
 use crate::{ActivitySelection, ReportRequest};
 
 const TLP_WHITE: &str = "marking-definition--613f2e26-407d-48c7-9eca-b8e91df99dc9";
@@ -16,7 +16,7 @@ async fn publish_dated(bench: &Bench, number: u8, title: &str, days_ago: u64) {
     let context = &bench.hub.context;
     let document = event(context, number, title, &["tlp:clear", ENERGY], vec![vulnerability("CVE-2020-1001")]);
     let mut document: Value = serde_json::from_slice(&document).unwrap();
-    document["Event"]["date"] = text::date(context.hub.now().0 / DAY_S - days_ago).into();
+    document["Event"]["date"] = text::date(context.hub.now().0 / SECONDS_PER_DAY - days_ago).into();
     publish(context, document.to_string().into_bytes(), to_luxembourg()).await;
 }
 
@@ -43,7 +43,7 @@ async fn an_import_of_old_reports_is_one_line_and_no_burst() {
     bench.exploit(&["CVE-2020-1001"]);
     for week in 0..8 {
         bench.publish(week, "Routine", &["tlp:clear"], vec![]).await;
-        bench.hub.hub.pass(7 * DAY_S);
+        bench.hub.hub.pass(7 * SECONDS_PER_DAY);
     }
     for number in 10..16 {
         publish_dated(&bench, number, "Archive", 2_000).await;
@@ -59,7 +59,7 @@ async fn an_import_of_old_reports_is_one_line_and_no_burst() {
     assert!(bench.listed(&report.objects.figure).await.is_empty());
 
     // A report that arrives late belongs to the week of its date.
-    let until = Some(text::date(bench.hub.context.hub.now().0 / DAY_S - 7));
+    let until = Some(text::date(bench.hub.context.hub.now().0 / SECONDS_PER_DAY - 7));
     let earlier = bench.report(ReportRequest { until, ..ReportRequest::default() }).await;
     assert_eq!(bench.listed(&earlier.vulnerabilities.unwrap().entries[0].spread.objects).await, ["Last week"]);
     assert_eq!(earlier.older.count, 0);

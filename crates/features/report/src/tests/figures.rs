@@ -6,19 +6,18 @@ use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::Class;
-use cresset_protocol::ids::LeafIndex;
+use cresset_protocol::ids::{LeafIndex, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use super::bench::*;
-use crate::activity::DAY_S;
 use crate::{ActivitySelection, ReportRequest};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_figure_leads_to_its_objects_and_titles_stay_text() {
     let bench = Bench::start().await;
     bench.publish(1, "Last week", &["tlp:clear", ENERGY], vec![domain("a", &[])]).await;
-    bench.hub.hub.pass(7 * DAY_S);
+    bench.hub.hub.pass(7 * SECONDS_PER_DAY);
     bench.publish(2, "Grid", &["tlp:green", ENERGY], vec![domain("b", &[]), domain("c", &[])]).await;
     bench.publish(3, "Advice", &["tlp:amber"], vec![]).await;
     bench.publish(4, "<b>Wrong</b>", &["tlp:green"], vec![domain("d", &[])]).await;
@@ -133,7 +132,7 @@ async fn a_burst_is_found_after_eight_weeks() {
     for week in 0..8 {
         bench.publish(week, "Routine", &["tlp:green"], vec![]).await;
         assert_eq!(bench.report(ReportRequest::default()).await.bursts.judged_weeks, 0);
-        bench.hub.hub.pass(7 * DAY_S);
+        bench.hub.hub.pass(7 * SECONDS_PER_DAY);
     }
     for number in 10..15 {
         bench.publish(number, "Wave", &["tlp:green", ENERGY], vec![]).await;

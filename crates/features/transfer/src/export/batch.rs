@@ -11,7 +11,7 @@ use cresset_hub::log::proofs::CoveringCheckpoints;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::redact::with_explicit_salts;
 use cresset_provenance::StoreError;
 
@@ -26,7 +26,7 @@ const GATHER_MAX: Duration = Duration::from_secs(2);
 const PAGE: usize = 256;
 const REMOVALS_PAGE: usize = 4_096;
 /// Intervals between full scans, which catch changes that the feed omits. The shorter one applies under time-dependent rules.
-const SWEEP_EVERY_S: u64 = 86_400;
+const SWEEP_EVERY_S: u64 = SECONDS_PER_DAY;
 const VOLATILE_SWEEP_EVERY_S: u64 = 600;
 /// Upper bound on the proofs and framing per object in a file. Its content and its publisher's log record are counted separately.
 const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;

@@ -4,7 +4,7 @@ use cresset_federation::{BlindWithdrawal, TransferDraft};
 use cresset_hub::log::LocalLog;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::codec;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_provenance::StoreError;
@@ -12,7 +12,7 @@ use cresset_provenance::StoreError;
 use super::ledger::ExportLedger;
 
 /// Digest-only withdrawals also cover this long before the lost period, since a withdrawal takes time to reach this hub.
-const WITHDRAWAL_DELAY_S: u64 = 86_400;
+const WITHDRAWAL_DELAY_S: u64 = SECONDS_PER_DAY;
 
 /// The digest-only (blind) withdrawals and suspensions to include in files. They are derived again after a restart.
 #[derive(Default)]

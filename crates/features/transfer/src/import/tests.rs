@@ -19,7 +19,7 @@ use cresset_hub::state::orders;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{NodeHash, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{NodeHash, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_tasks::block_in_place;
 use serde_json::json;
@@ -32,7 +32,7 @@ use crate::export::{ExportConfig, ExportStatus};
 use crate::{ImportConfig, TransferService};
 
 /// How long the agreement lasts.
-const AGREEMENT_S: u64 = 7 * 86_400;
+const AGREEMENT_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// A file in transit.
 #[derive(Clone)]
