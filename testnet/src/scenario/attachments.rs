@@ -36,16 +36,22 @@ const FETCHED: &str = "cresset_attachments_fetched_bytes_total";
 const TUSPY: &str = "CRESSET_TUSPY";
 const TUS_CLIENT: &str = include_str!("../../clients/tus_uploads.py");
 
-/// Runs the scenario. Needs three times `mib` of disk space.
+/// Sends an attachment of `mib` MiB between two hubs through crashes, then withdraws it. Needs three times `mib` of
+/// disk space.
 pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+
+    // Throttle the hubs, so that a transfer lasts long enough to be interrupted.
     let settings = format!("[attachments]\nfree_bytes_min = \"256MiB\"\nbytes_per_s = {}", mib * MIB / TRANSFER_S);
-    topology.hubs.iter().try_for_each(|site| site.append_config(&settings))?;
+    for site in &topology.hubs {
+        site.append_config(&settings)?;
+    }
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
     let id = story.step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
         let id = recording.add(network.hub(ORIGIN), &topology.hubs[RECEIVER].country)?;
@@ -53,17 +59,19 @@ pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
         ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
         Ok(id)
     })?;
-    let mut run = AttachmentScenario { story: &story, network, directory, consortium, recording, id };
-    story.step("Austria is killed while Estonia fetches it", || run.survive_kill(ORIGIN))?;
-    story.step("Estonia saves it, beginning with a part from an earlier attempt", || run.save_and_drop())?;
-    story.step("Estonia is killed while it fetches it again", || run.survive_kill(RECEIVER))?;
-    story.step("curl resumes a download", || run.download_with_curl())?;
-    story.step("Luxembourg gets nothing, and no hub keeps plaintext", || run.check_secrecy())?;
-    story.step("The auditor sees the fetch", || run.audit(&programs))?;
-    story.step("Both make a backup, and Austria withdraws it", || run.withdraw())?;
-    story.step("A tus client resumes an upload after Austria is killed", || run.upload_with_tus())?;
-    story.step("Austria's earlier backup does not bring the recording back", || run.restore_alone())?;
-    run.network.stop_all()
+
+    let mut scenario = AttachmentScenario { story: &story, network, directory, consortium, recording, id };
+    story.step("Austria is killed while Estonia fetches it", || scenario.survive_kill(ORIGIN))?;
+    story.step("Estonia saves it, beginning with a part from an earlier attempt", || scenario.save_and_drop())?;
+    story.step("Estonia is killed while it fetches it again", || scenario.survive_kill(RECEIVER))?;
+    story.step("curl resumes a download", || scenario.download_with_curl())?;
+    story.step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_secrecy())?;
+    story.step("The auditor sees the fetch", || scenario.audit(&programs))?;
+    story.step("Both make a backup, and Austria withdraws it", || scenario.withdraw())?;
+    story.step("A tus client resumes an upload after Austria is killed", || scenario.upload_with_tus())?;
+    story.step("Austria's earlier backup does not bring the recording back", || scenario.restore_alone())?;
+
+    scenario.network.stop_all()
 }
 
 struct AttachmentScenario<'a> {
@@ -81,23 +89,27 @@ impl AttachmentScenario<'_> {
         let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
         let site = self.network.hub(witness).site;
         let size = self.recording.bytes;
-        let before = figures::metric(site, metric)?;
-        let moved = || anyhow::Ok((figures::metric(site, metric)? - before) as u64);
+        let bytes_before = figures::metric(site, metric)?;
+        let bytes_transferred = || anyhow::Ok((figures::metric(site, metric)? - bytes_before) as u64);
+
         self.network.hub(RECEIVER).run(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
-        eventually("half of the content to pass", DEADLINE, || Ok((moved()? >= size / 2).then_some(())))?;
+        eventually("half of the content to pass", DEADLINE, || Ok((bytes_transferred()? >= size / 2).then_some(())))?;
         self.network.kill(victim)?;
-        let at_kill = moved()?;
-        ensure!(at_kill < size, "the transfer had ended before the kill");
+        let bytes_at_kill = bytes_transferred()?;
+        ensure!(bytes_at_kill < size, "the transfer had ended before the kill");
+
         self.network.restart(victim)?;
         self.network.wait(RECEIVER, "the fetch to go on by itself", DEADLINE, |hub| {
             let entry = listed(hub, &self.id)?.context("the manifest is gone")?;
             ensure!(entry["state"] == "here", "it is {entry}");
             Ok(Some(()))
         })?;
-        let repeated = moved()?.checked_sub(size).context("less than the content has passed")?;
+
+        // A transfer that began again from zero would have sent much of the content twice.
+        let repeated = bytes_transferred()?.checked_sub(size).context("less than the content has passed")?;
         self.story.say(&format!(
             "Killed after {} MiB; {} KiB passed in addition to the content.",
-            at_kill / MIB,
+            bytes_at_kill / MIB,
             repeated >> 10
         ));
         ensure!(repeated <= REPEATED_BYTES_MAX, "more than {} MiB were repeated", REPEATED_BYTES_MAX / MIB);
@@ -115,8 +127,10 @@ impl AttachmentScenario<'_> {
             String::from_utf8_lossy(&saved.stderr).contains("Resuming"),
             "the download restarted instead of resuming"
         );
+
         // The file exists now.
         run_program(&mut get, &[1])?;
+
         self.recording.check_copy(&out)?;
         hub.run(&["attachment", "drop", &self.id], &[0])?;
         check_no_file(&hub.site.data(), &self.id)
@@ -126,6 +140,7 @@ impl AttachmentScenario<'_> {
         if Command::new("curl").arg("--version").output().is_err() {
             return skip("resuming a download", "curl", "curl");
         }
+
         let hub = self.network.hub(RECEIVER);
         let out = self.out();
         let client = Client::with(&hub, "analyst", "--kind person")?;
@@ -136,6 +151,7 @@ impl AttachmentScenario<'_> {
             command.arg("-o").arg(&out).arg(format!("{}/attachments/{}/content", client.url, self.id));
             anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
         };
+
         let first = self.recording.bytes / 3;
         curl(&["--range", &format!("0-{}", first - 1)])?;
         let rest = curl(&["-C", "-"])?;
@@ -149,6 +165,7 @@ impl AttachmentScenario<'_> {
         ensure!(listed(outsider, &self.id)?.is_none(), "it lists the attachment");
         outsider.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
         check_no_file(&outsider.site.data(), &self.id)?;
+
         ensure!(!files_with_canary(&self.recording.path)?.is_empty(), "the canary is missing from the original file");
         for hub in self.network.hubs() {
             let files = files_with_canary(&hub.site.directory)?;
@@ -161,10 +178,11 @@ impl AttachmentScenario<'_> {
         let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
         self.network.wait_until_equal()?;
         self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+
         let journey = audit::ask(programs, &bundles, &self.consortium, &["journey", &self.id])?;
         journey.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
-        let words = journey.split_whitespace().collect::<Vec<_>>().join(" ");
-        ensure!(words.contains("served the content to EE."), "the journey lacks the fetch");
+        let unwrapped = journey.split_whitespace().collect::<Vec<_>>().join(" ");
+        ensure!(unwrapped.contains("served the content to EE."), "the journey lacks the fetch");
         Ok(())
     }
 
@@ -172,6 +190,7 @@ impl AttachmentScenario<'_> {
         [ORIGIN, RECEIVER].into_iter().try_for_each(|n| self.network.hub(n).backup(&self.backup(n)))?;
         ensure!(check_no_file(&self.backup(ORIGIN), &self.id).is_err(), "the origin's backup lacks the content");
         withdraw(self.network.hub(ORIGIN), &self.id, "personal-data", "the crew can be heard")?;
+
         for n in [ORIGIN, RECEIVER] {
             confirm(&mut self.network, n, &self.id)?;
             let hub = self.network.hub(n);
@@ -183,32 +202,39 @@ impl AttachmentScenario<'_> {
         Ok(())
     }
 
+    /// Uploads half of a file with a tus client, kills the hub, and checks that the upload resumes and arrives
+    /// intact.
     fn upload_with_tus(&mut self) -> Result<()> {
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
             return skip("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
         };
+
         let origin = self.network.hub(ORIGIN);
         let receiver = self.network.hub(RECEIVER);
         // Of another length, because the hub refuses the content that it has withdrawn.
         let recording = SparseTestFile::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
         let client = Client::of(&origin)?;
         let path = &recording.path;
-        let upload = |earlier: &[&str]| {
+
+        let upload = |resume_arguments: &[&str]| {
             let mut command = Command::new(&python);
             command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(path);
-            command.arg(&receiver.site.country).args(earlier).env("CRESSET_KEY", &client.key);
+            command.arg(&receiver.site.country).args(resume_arguments).env("CRESSET_KEY", &client.key);
             command.env("REQUESTS_CA_BUNDLE", origin.site.certificate()).env("no_proxy", "*");
             anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
         };
-        let half = upload(&[])?;
-        let (url, offset) = half.trim().split_once(' ').context("the client printed no offset")?;
+
+        let progress = upload(&[])?;
+        let (url, offset) = progress.trim().split_once(' ').context("the client printed no offset")?;
         let files = files_with_canary(&origin.site.directory)?;
         ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
+
         self.network.kill(ORIGIN)?;
         self.network.restart(ORIGIN)?;
         self.network.wait_until_connected()?;
         upload(&[url, offset])?;
         self.story.say(&format!("It went on at byte {offset}."));
+
         let id = url.rsplit('/').next().unwrap_or_default();
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
         run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.out()), &[0])?;
@@ -222,6 +248,7 @@ impl AttachmentScenario<'_> {
         disk::remove(&hub.site.data())?;
         run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup(ORIGIN)), &[0])?;
         self.network.restart(ORIGIN)?;
+
         let get = crate::process::output(hub.command(&["attachment", "get", &self.id, "--out"]).arg(self.out()))?;
         ensure!(!get.status.success() && !self.out().exists(), "the restored hub serves the content");
         self.story.say(&String::from_utf8_lossy(&get.stderr));

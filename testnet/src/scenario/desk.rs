@@ -33,10 +33,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
     founding::found(&story, &programs, &topology, None)?;
+
     let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config());
     config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     story.step("A delayed publish survives a restart and is cancelled", || taken_back(&mut network, directory))?;
     story.step("Luxembourg releases one event and drops another", || reviewed(&mut network, directory))?;
     story.step("An approved plan is published unchanged or not at all", || planned(network.hub(AUSTRIA), directory))?;
@@ -68,58 +70,68 @@ fn taken_back(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "taken-back")?;
     let published = ask(network.hub(AUSTRIA), &["publish", path(&file)?, "--hold", "24h"], PENDING)?;
     let id = published["hold"]["id"].to_string();
+
     network.stop(AUSTRIA)?;
     network.restart(AUSTRIA)?;
     let waiting = ask(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
     ensure!(waiting["holds"][0]["objects"][0]["uuid"] == uuid.as_str(), "the restart lost it: {waiting}");
+
     ask(network.hub(AUSTRIA), &["publish", "undo", &id, "--reason", "wrong file"], 0)?;
     ensure!(network.hub(AUSTRIA).show(&uuid)?.is_none(), "the cancelled event was published");
     network.wait_until_connected()
 }
 
+/// Checks that Luxembourg serves a received event only if an operator releases it from the review queue.
 fn reviewed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    for (name, order) in [("released", "release"), ("dropped", "drop")] {
+    for (name, decision) in [("released", "release"), ("dropped", "drop")] {
         let (uuid, file) = fixture::write_small(directory, name)?;
         ask(network.hub(AUSTRIA), &["publish", path(&file)?, "--hold", "1s"], PENDING)?;
+
         let id = network.wait(LUXEMBOURG, "an event in the review queue", DEADLINE, |hub| {
             let cases = ask(hub, &["review", "list"], 0)?;
             let cases = cases["cases"].as_array().context("no list")?.clone();
             Ok(cases.iter().find(|case| case["uuid"] == uuid.as_str()).map(|case| case["id"].to_string()))
         })?;
+
         let case = ask(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
         ensure!(
             case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(),
             "unexpected output: {case}"
         );
         ensure!(network.hub(LUXEMBOURG).show(&uuid)?.is_none(), "it is served before anybody has looked");
-        ask(network.hub(LUXEMBOURG), &["review", order, &id, "--reason", "read it"], 0)?;
+
+        ask(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
         let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
-        ensure!(is_served == (order == "release"), "after `{order}` it is served: {is_served}");
+        ensure!(is_served == (decision == "release"), "after `{decision}` it is served: {is_served}");
         holds_nothing_of(network.hub(LUXEMBOURG), name)?;
     }
     Ok(())
 }
 
+/// Checks that a second user can approve a plan, and that the plan publishes only the file that it was made for.
 fn planned(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "planned")?;
-    let (_, other) = fixture::write_small(directory, "not-planned")?;
+    let (_, other_file) = fixture::write_small(directory, "not-planned")?;
     let plan = directory.join("event.plan");
     let plan = path(&plan)?;
     ask(hub, &["publish", path(&file)?, "--to", "LU", "--dry-run", "--plan-out", plan], 0)?;
+
     // Only root can switch to another user.
     if rustix::process::geteuid().is_root() {
         approve_as_second_user(hub, directory, &[plan, path(&file)?])?;
-        let shown = ask(hub, &["plan", "show", plan], 0)?;
-        ensure!(shown["approved_by"][0]["uid"] == SECOND_USER, "nobody approved it: {shown}");
+        let details = ask(hub, &["plan", "show", plan], 0)?;
+        ensure!(details["approved_by"][0]["uid"] == SECOND_USER, "nobody approved it: {details}");
     } else {
         crate::skip::skip("scenario desk", "root, to approve as a second user", "root")?;
     }
-    let refused = output(&mut hub.command(&["publish", "--plan", plan, path(&other)?]))?;
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+
+    let refused = output(&mut hub.command(&["publish", "--plan", plan, path(&other_file)?]))?;
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
-        !refused.status.success() && said.contains("not the one that the plan was made for"),
-        "unexpected output: {said}"
+        !refused.status.success() && stderr.contains("not the one that the plan was made for"),
+        "unexpected output: {stderr}"
     );
+
     ask(hub, &["publish", "--plan", plan, path(&file)?], 0)?;
     ensure!(hub.show(&uuid)?.is_some(), "the planned event did not go out");
     Ok(())
@@ -147,11 +159,13 @@ fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     event["Event"]["Orgc"] = json!({ "name": "CSIRT Utopia" });
     let file = directory.join("unlabelled.json");
     std::fs::write(&file, event.to_string()).context("cannot write the event")?;
+
     // 4: policy released nothing.
     ask(hub, &["publish", path(&file)?], 4)?;
     let held = ask(hub, &["held"], 0)?;
     let request = held["sources"][0]["request"].as_str().unwrap_or_default();
     ensure!(request.contains("CSIRT Utopia") && request.contains(&uuid), "the request is {held}");
+
     let id = ask(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
     ask(hub, &["review", "answer", &id, "--label", "green", "--reason", "asked them"], 0)?;
     network.wait(LUXEMBOURG, "the event with its label", DEADLINE, |hub| {

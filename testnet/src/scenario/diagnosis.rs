@@ -20,29 +20,38 @@ const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(90);
 const QUEUED: &str = "queued for LU, which is not connected";
 
+/// Causes one fault after another at three hubs, and checks that `doctor`, `peers` and `status` explain each.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
+
+    // Only a hub that is restarted with `shifted_programs` runs on this clock.
     let clock = ShiftedClock::create(directory)?.for_all_programs();
-    let mut shifted = programs.clone();
-    shifted.clock = Some(clock.clone());
+    let mut shifted_programs = programs.clone();
+    shifted_programs.clock = Some(clock.clone());
+
     let story = StepReporter::new();
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
     story.step("Releases to Luxembourg are queued until it returns", || queued(&mut network, directory))?;
+
     story.step("Estonia's clock is 20 minutes ahead, and only Estonia fails", || {
         network.stop(ESTONIA)?;
         clock.set_to(clock.now()? + 20 * 60)?;
-        network.set_programs(ESTONIA, &shifted);
+        network.set_programs(ESTONIA, &shifted_programs);
         network.restart(ESTONIA)?;
+
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
         wait_for_text(&mut network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
         wait_for_text(&mut network, AUSTRIA, "peers", 0, "the clock of EE is 20 min ahead")?;
+
+        // With only one peer left, Estonia cannot tell whose clock is wrong.
         network.stop(LUXEMBOURG)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 0, "either clock may be wrong")
     })?;
+
     story.step("Estonia reaches nobody, and says why", || {
         network.stop(AUSTRIA)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "no other hub is connected")?;
@@ -50,11 +59,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         wait_for_text(&mut network, ESTONIA, "doctor", 1, &attempt)?;
         wait_for_text(&mut network, ESTONIA, "peers", 0, &attempt)
     })?;
+
     story.step("A roster of five days expires", || {
         let roster = founding::change_roster(&programs, &topology, &consortium, 2, &["--renew", "--days", "5"])?;
         network.hub(ESTONIA).import_roster(&roster)?;
         wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expires on")?;
         wait_for_log(&mut network, "the roster expires on")?;
+
         network.stop(ESTONIA)?;
         clock.set_ahead(25)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "the roster expired on")?;
@@ -62,18 +73,21 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expired on")?;
         wait_for_log(&mut network, "the roster expired on")
     })?;
+
     network.stop_all()
 }
 
 fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     network.stop(LUXEMBOURG)?;
     wait_for_text(network, AUSTRIA, "status", 0, "is not connected")?;
+
     let file = directory.join("capture.bin");
     std::fs::write(&file, [0_u8; 1_024])?;
     let path = file.to_str().context("the directory's name is not UTF-8")?;
     let add = ["attachment", "add", path, "--kind", "capture", "--label", "green", "--to", "LU,EE"];
     let alert =
         |label| ["alert", "send", "--title", "Intrusion", "--severity", "high", "--label", label, "--to", "LU,EE"];
+
     for (arguments, expected) in [
         (add.to_vec(), format!("It is {QUEUED}.")),
         (alert("red").to_vec(), format!("sent to EE, and {QUEUED}.")),
@@ -82,6 +96,7 @@ fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
         let text = network.hub(AUSTRIA).text(&arguments)?;
         ensure!(text.contains(&expected), "no `{expected}` in\n{text}");
     }
+
     wait_for_text(network, AUSTRIA, "doctor", 0, &format!("1 object {QUEUED}"))?;
     network.restart(LUXEMBOURG)?;
     wait_for_text(network, AUSTRIA, "--json status", 0, "\"queued\": []")

@@ -29,6 +29,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     println!("Disk loss, with ML-DSA keys on the token.");
     on_token(&story, programs.clone(), &directory.join("native"))?;
+
     let softhsm = std::env::var_os("CRESSET_SOFTHSM").map_or_else(|| PathBuf::from(SOFTHSM), PathBuf::from);
     if !softhsm.is_file() {
         return crate::skip::skip("scenario disk-loss", "SoftHSM 2", "softhsm");
@@ -39,27 +40,32 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     on_token(&story, programs, &directory.join("wrapped"))
 }
 
+/// Runs every recovery drill on the token that `programs` is configured with.
 fn on_token(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
+
     let consortium = founding::found(story, &programs, &topology, None)?.consortium;
     move_software_keys_into_data_dir(&topology.hubs[AUSTRIA])?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     let holdings = story.step("Austria gets objects, an account, a draft, a policy and contacts", || {
         HubStateSnapshot::create(&mut network, directory)
     })?;
-    let mut drill = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
-    drill.austria().backup(&drill.backups())?;
-    story.step("The disk is lost; the backup brings everything back", || drill.restore_alone())?;
-    story.step("Keys are renewed after the backup, then the disk is lost", || drill.restore_after_renewal())?;
-    story.step("There is no backup: recovery file and supplement bring the hub back", || drill.recover_alone())?;
-    story.step("Audience keys expire; a hub that was away misses nothing", || drill.expire_keys(&clock))?;
+    let mut scenario = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
+    scenario.austria().backup(&scenario.backups())?;
+
+    story.step("The disk is lost; the backup brings everything back", || scenario.restore_alone())?;
+    story.step("Keys are renewed after the backup, then the disk is lost", || scenario.restore_after_renewal())?;
+    story.step("There is no backup: recovery file and supplement bring the hub back", || scenario.recover_alone())?;
+    story.step("Audience keys expire; a hub that was away misses nothing", || scenario.expire_keys(&clock))?;
     story.step("The data keys are lost: the hub reports it, and recovers objects from its peers", || {
-        drill.lose_data_keys()
+        scenario.lose_data_keys()
     })?;
-    drill.network.stop_all()
+
+    scenario.network.stop_all()
 }
 
 /// Moves the software keys to where the packaged configuration keeps them.
@@ -93,6 +99,8 @@ impl<'a> DiskLossScenario<'a> {
         self.exchange("restored")
     }
 
+    /// Renews Austria's keys after its backup, destroys its disk, and checks that the hub comes back with all its
+    /// state.
     fn restore_after_renewal(&mut self) -> Result<()> {
         let site = self.austria().site;
         let programs = self.programs;
@@ -101,22 +109,27 @@ impl<'a> DiskLossScenario<'a> {
         self.austria().renew("log,encryption,authentication", &request)?;
         let chain = founding::list_renewal(programs, topology, &self.consortium, 2, &request, "5s")?;
         self.austria().import_roster(&chain)?;
+
         let mut round = 0;
         self.network.wait(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
             // The log key rotates at the first signature after the changeover time.
             round += 1;
             hub.publish(&fixture::write_small(&topology.root, &format!("renewing {round}"))?.1, &[])?;
             let log = std::fs::read_to_string(site.log())?;
-            let signs = ["old log keys are destroyed", "the former authentication key is destroyed"];
-            Ok(signs.iter().all(|sign| log.contains(sign)).then_some(()))
+            let messages = ["old log keys are destroyed", "the former authentication key is destroyed"];
+            Ok(messages.iter().all(|message| log.contains(message)).then_some(()))
         })?;
+
         let received = self.publish(LUXEMBOURG, "to the new encryption key")?;
         self.network.wait_until_equal()?;
+
+        // The backup is older than the new keys, so `recover` must follow the restore.
         self.lose_disk()?;
         self.restore()?;
         founding::issue_again(programs, topology, &self.consortium, 2, site, &request)?;
         self.recover()?;
         self.start()?;
+
         self.holdings.check(self.austria())?;
         self.wait_for(AUSTRIA, &received)?;
         self.exchange("renewed")
@@ -138,6 +151,7 @@ impl<'a> DiskLossScenario<'a> {
             |hub: Hub<'_>| ask(hub, &["leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
         self.network.wait_until_equal()?;
         ensure!(keys_of_others(self.austria())? > Some(0), "Austria has no audience key of Luxembourg");
+
         self.network.stop(AUSTRIA)?;
         // Under the key that Austria already has.
         let missed = self.publish(LUXEMBOURG, "while Austria is away")?;
@@ -147,6 +161,7 @@ impl<'a> DiskLossScenario<'a> {
         self.start()?;
         self.wait_for(AUSTRIA, &missed)?;
         self.network.wait_until_equal()?;
+
         // Key expiry is checked at start-up and then once a minute, so restart to avoid waiting.
         self.network.stop(AUSTRIA)?;
         self.start()?;
@@ -155,30 +170,40 @@ impl<'a> DiskLossScenario<'a> {
         })
     }
 
+    /// Deletes Austria's data keys, and checks that the hub reports the loss and can read every object again after
+    /// a repair.
     fn lose_data_keys(&mut self) -> Result<()> {
         let hub = self.austria();
         let (_, event) = fixture::small("recovered at LU");
         let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?;
+
         self.network.stop(AUSTRIA)?;
         disk::remove(&hub.site.data().join("erase"))?;
         self.start()?;
+
+        // `status`, `search` and `doctor` must each report the loss.
         let lost = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
         ensure!(lost == Some(hub.status()?.objects), "status counts {lost:?} unreadable objects");
         ensure!(
             ask(hub, &["search", value], INTEGRITY)?["unreadable_objects"].as_u64() == lost,
             "search hides the loss"
         );
+
         let doctor = ask(hub, &["doctor"], 1)?;
-        let fails = |check: &Value| check["check"] == "data keys" && check["verdict"] == "fail";
-        ensure!(doctor["checks"].as_array().is_some_and(|checks| checks.iter().any(fails)), "doctor says {doctor}");
+        let is_key_failure = |check: &Value| check["check"] == "data keys" && check["verdict"] == "fail";
+        ensure!(
+            doctor["checks"].as_array().is_some_and(|checks| checks.iter().any(is_key_failure)),
+            "doctor says {doctor}"
+        );
+
         self.network.stop(AUSTRIA)?;
         let repair = ask(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
         ensure!(repair["unreadable_objects"].as_u64() == lost, "the repair says {repair}");
         self.start()?;
         // Its audience key has expired, so the grant is opened again.
         self.network.wait(AUSTRIA, "every object to be readable again", DEADLINE, |hub| {
-            let left = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
-            ensure!(left == Some(0), "{left:?} objects are still unreadable");
+            let unreadable = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
+            ensure!(unreadable == Some(0), "{unreadable:?} objects are still unreadable");
             Ok(Some(()))
         })?;
         ensure!(hub.search(value)? == 1, "the object is not found");

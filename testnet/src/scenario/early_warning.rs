@@ -31,19 +31,24 @@ const DUTY: &str = "duty@cert.example";
 const CSIRTS: &str = "warnings@csirts.example";
 const PHONE: &str = "+352 555 0100";
 
+/// Follows one alert from Estonia through Austria's notification channels to the CSIRTs network, and audits its
+/// times.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
         return skip::skip("the scenario early-warning", smtp::NEEDS, "smtp");
     };
+
     let story = StepReporter::new();
     let runtime = Runtime::new()?;
     println!("An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.");
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
-    let start = || runtime.block_on(Webhook::start(directory));
-    let chat = start()?;
-    let sender_chat = start()?;
+
+    let chat = runtime.block_on(Webhook::start(directory))?;
+    let sender_chat = runtime.block_on(Webhook::start(directory))?;
+
+    // Austria's channels announce alerts; Estonia's announces acknowledgements that are overdue.
     let server = mail.settings();
     let austria = &topology.hubs[AUSTRIA];
     austria.add_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
@@ -51,10 +56,11 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;
     let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.settings());
     topology.hubs[ESTONIA].add_channel("chat", &overdue)?;
+
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    let mut run = EarlyWarningScenario {
+    let mut scenario = EarlyWarningScenario {
         story: &story,
         network,
         runtime,
@@ -64,14 +70,15 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         directory,
         alert: String::new(),
     };
-    story.step("Austria tests its channels, and Luxembourg states its duty contact", || run.prepare())?;
-    story.step("Estonia sends an alert; Austria is notified by mail and chat", || run.ring())?;
-    story.step("Austria acknowledges, and Estonia sees it", || run.acknowledge())?;
-    story.step("Luxembourg does not: Estonia is told whom to call", || run.escalate())?;
-    story.step("Austria warns the CSIRTs network while its mail server is down", || run.warn())?;
-    story.step("The warning survives a crash of the hub, and arrives", || run.recover())?;
-    story.step("The audit report shows the times", || run.audit(&programs, &consortium))?;
-    run.network.stop_all()
+    story.step("Austria tests its channels, and Luxembourg states its duty contact", || scenario.prepare())?;
+    story.step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.ring())?;
+    story.step("Austria acknowledges, and Estonia sees it", || scenario.acknowledge())?;
+    story.step("Luxembourg does not: Estonia is told whom to call", || scenario.escalate())?;
+    story.step("Austria warns the CSIRTs network while its mail server is down", || scenario.warn())?;
+    story.step("The warning survives a crash of the hub, and arrives", || scenario.recover())?;
+    story.step("The audit report shows the times", || scenario.audit(&programs, &consortium))?;
+
+    scenario.network.stop_all()
 }
 
 struct EarlyWarningScenario<'a> {
@@ -121,7 +128,9 @@ impl EarlyWarningScenario<'_> {
         eventually("Estonia to see the acknowledgement", DEADLINE, || {
             let shown = ask(self.network.hub(ESTONIA), &["alert", "show", &self.alert])?;
             let mut receipts = shown["receipts"].as_array().into_iter().flatten();
-            Ok(receipts.any(|one| one["hub"]["country"] == "AT" && one["acknowledged"].is_u64()).then_some(()))
+            Ok(receipts
+                .any(|receipt| receipt["hub"]["country"] == "AT" && receipt["acknowledged"].is_u64())
+                .then_some(()))
         })
     }
 
@@ -137,12 +146,14 @@ impl EarlyWarningScenario<'_> {
         self.mail.stop();
         let austria = self.network.hub(AUSTRIA);
         austria.run(&["alert", "early-warning", &self.alert, "--send"], &[0])?;
+
         let warning = eventually("the outage to show in the status", DEADLINE, || {
             let status = ask(austria, &["status"])?;
             let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
             Ok(warnings.find(|warning| warning.contains("`csirts-network` fails, 1 waiting")).map(str::to_owned))
         })?;
         self.story.say(&warning);
+
         let doctor = austria.run(&["doctor"], &[1])?;
         ensure!(
             String::from_utf8_lossy(&doctor.stdout).contains("`csirts-network` fails"),
@@ -157,49 +168,52 @@ impl EarlyWarningScenario<'_> {
         self.network.restart(AUSTRIA)?;
         let body = self.mail_to(CSIRTS, "Early warning from AT")?;
         ensure!(body.contains("Wiper in substations"), "the early warning has no content");
+
         eventually("the backlog to clear", DEADLINE, || {
             let status = ask(self.network.hub(AUSTRIA), &["status"])?;
             let mut targets = status["targets"].as_array().context("the status has no targets")?.iter();
             Ok(targets.all(|target| target["backlog"] == 0 && target["error"].is_null()).then_some(()))
         })?;
+
         let outside = self.mail.messages().iter().filter(|mail| mail["to"][0] == CSIRTS).count();
         ensure!(outside == 1, "the CSIRTs network got {outside} mails");
         Ok(())
     }
 
+    /// Checks that the audit report has each step of the alert with its time since awareness, and prints the steps.
     fn audit(&self, programs: &Programs, consortium: &str) -> Result<()> {
         let expected = [("sent", ESTONIA), ("acknowledged", AUSTRIA), ("sent", AUSTRIA), ("delivered", AUSTRIA)];
         let mut round = 0;
+
         // The hubs log the steps in the background.
         let steps = eventually("the steps to be signed", DEADLINE, || {
             round += 1;
-            let bundle = |hub: Hub<'_>| {
+            let mut bundles = Vec::new();
+            for hub in self.network.hubs() {
                 let bundle = self.directory.join(format!("bundle-{round}-{}", hub.site.country));
-                hub.export(&bundle).map(|_| bundle)
-            };
-            let replay = audit::replay(
-                programs,
-                &self.network.hubs().map(bundle).collect::<Result<Vec<_>>>()?,
-                consortium,
-                None,
-            )?;
+                hub.export(&bundle)?;
+                bundles.push(bundle);
+            }
+            let replay = audit::replay(programs, &bundles, consortium, None)?;
             ensure!(replay.code < INCOMPLETE, "the verdict is {}:{}", replay.verdict, replay.findings());
+
+            // The alert says that Estonia became aware 20 minutes before it was sent.
             let steps = replay.section("alerts")["timelines"][0]["steps"].as_array().cloned().unwrap_or_default();
             for (step, hub) in expected {
-                let is_it =
-                    |one: &Value| one["step"] == step && one["by"] == self.network.hub(hub).site.domain.as_str();
-                let elapsed = steps.iter().find(|one| is_it(one)).and_then(|one| one["elapsed_s"].as_u64());
+                let domain = self.network.hub(hub).site.domain.as_str();
+                let entry = steps.iter().find(|entry| entry["step"] == step && entry["by"] == domain);
+                let elapsed = entry.and_then(|entry| entry["elapsed_s"].as_u64());
                 ensure!(elapsed >= Some(20 * 60), "no step `{step}` after awareness in {steps:?}");
             }
             Ok(Some(steps))
         })?;
-        let row = |step: &Value| {
-            vec![
-                format!("{} s after awareness", step["elapsed_s"]),
-                step["what"].as_str().unwrap_or_default().to_owned(),
-            ]
-        };
-        self.story.table(&steps.iter().map(row).collect::<Vec<_>>());
+
+        let mut rows = Vec::new();
+        for step in &steps {
+            let description = step["what"].as_str().unwrap_or_default().to_owned();
+            rows.push(vec![format!("{} s after awareness", step["elapsed_s"]), description]);
+        }
+        self.story.table(&rows);
         Ok(())
     }
 
@@ -207,8 +221,9 @@ impl EarlyWarningScenario<'_> {
     fn mail_to(&self, address: &str, subject: &str) -> Result<String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mail = eventually(&format!("mail to {address}"), DEADLINE, || {
-            let is_it = |mail: &Value| mail["to"][0] == address && text(&mail["headers"]["subject"]).contains(subject);
-            Ok(self.mail.messages().into_iter().find(is_it))
+            let is_expected =
+                |mail: &Value| mail["to"][0] == address && text(&mail["headers"]["subject"]).contains(subject);
+            Ok(self.mail.messages().into_iter().find(is_expected))
         })?;
         self.show(&format!("To: {address}\nSubject: {}\n\n{}", text(&mail["headers"]["subject"]), text(&mail["body"])));
         Ok(text(&mail["body"]))

@@ -21,17 +21,22 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const FAILURE: i32 = 1;
 const NOTHING_RELEASED: i32 = 4;
 
+/// Publishes ordinary files from the command line at two hubs, and checks that the audit shows the operator's
+/// overrides.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, 2, 3)?;
     let story = StepReporter::new();
     println!("Ordinary files at two hubs.");
+
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     story.step("A feed folder goes out whole or not at all", || feed(&mut network, directory))?;
     story.step("The suggested command releases an unlabelled event", || labelled(&mut network, directory))?;
     story.step("An event turns TLP:RED, and the other hub stops serving it", || turns_red(&mut network, directory))?;
+
     story.step("The auditor sees what the operator overrode", || {
         let bundle = directory.join("bundle");
         network.hub(PUBLISHER).export(&bundle)?;
@@ -41,6 +46,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         ensure!(replay.mentions(recorded), "the report does not show the overrides");
         Ok(())
     })?;
+
     network.stop_all()
 }
 
@@ -53,14 +59,16 @@ fn feed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     fs::write(folder.join("b.json"), windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())?;
     fs::write(folder.join("manifest.json"), json!({ &first: { "info": "plain" } }).to_string())?;
     fs::write(folder.join("hashes.csv"), "")?;
+
     // The CLI detects the syntax error; only the hub detects the classification mark.
     let classified = json!({ "info": "x", "Tag": [{ "name": "osint" }], "comment": "RESTREINT UE/EU RESTRICTED" });
     for (text, cause) in [("{\n\"info\": }".to_owned(), "line 2, column 9"), (classified.to_string(), "classif")] {
         fs::write(folder.join("c.json"), text)?;
-        let said = publish(network.hub(PUBLISHER), &folder, "", FAILURE)?;
-        ensure!(said.contains("c.json") && said.contains(cause), "unexpected output: {said}");
+        let output = publish(network.hub(PUBLISHER), &folder, "", FAILURE)?;
+        ensure!(output.contains("c.json") && output.contains(cause), "unexpected output: {output}");
         ensure!(network.hub(PUBLISHER).show(&first)?.is_none(), "a part of the folder was published");
     }
+
     fs::remove_file(folder.join("c.json"))?;
     publish(network.hub(PUBLISHER), &folder, "", 0)?;
     [first, second].iter().try_for_each(|uuid| arrives(network, uuid))
@@ -72,9 +80,10 @@ fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     event["Event"]["distribution"] = json!(0);
     let file = directory.join("unlabelled.json");
     fs::write(&file, event.to_string())?;
-    let said = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+
+    let output = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
     let options = "--label green --distribution connected";
-    ensure!(said.contains(&format!("cresset publish {options} {}", file.display())), "unexpected output: {said}");
+    ensure!(output.contains(&format!("cresset publish {options} {}", file.display())), "unexpected output: {output}");
     publish(network.hub(PUBLISHER), &file, options, 0)?;
     arrives(network, &uuid)
 }
@@ -83,16 +92,19 @@ fn turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("plain");
     let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?.to_owned();
     ensure!(network.hub(RECIPIENT).search(&value)? == 1, "the first version is not found");
+
     event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
     event["Event"]["timestamp"] = json!("1790000200");
     let file = directory.join("red.json");
     fs::write(&file, event.to_string())?;
-    let said = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+
+    let output = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
     ensure!(
-        said.contains("stored at this hub only") && said.contains("(TLP:GREEN) is at LU: told"),
-        "unexpected output: {said}"
+        output.contains("stored at this hub only") && output.contains("(TLP:GREEN) is at LU: told"),
+        "unexpected output: {output}"
     );
     network.wait(RECIPIENT, "the notice", DEADLINE, |hub| Ok((hub.search(&value)? == 0).then_some(())))?;
+
     // The restriction notice must not block a later delivery of the TLP:RED version.
     publish(network.hub(PUBLISHER), &file, "--to LU", 0)?;
     network.wait(RECIPIENT, "the TLP:RED version", DEADLINE, |hub| Ok((hub.search(&value)? == 1).then_some(())))?;

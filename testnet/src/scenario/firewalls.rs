@@ -27,49 +27,42 @@ const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(120);
 const SQUID: &str = "/usr/sbin/squid";
 
+/// Runs two hubs that accept no connections, Austria behind Squid, and checks that they exchange data through a
+/// carrier.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     if !Path::new(SQUID).is_file() {
         return skip("scenario firewalls", "Squid", "squid");
     }
+
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+
     let austria = &topology.hubs[AUSTRIA];
     let luxembourg = &topology.hubs[LUXEMBOURG];
     let carrier = &topology.hubs[CARRIER];
-    let port = ports::take()?;
+    let proxy_port = ports::take()?;
     let desk_port = ports::take()?;
-    let squid = start_squid(directory, port, carrier.port, desk_port)?;
+    let squid = start_squid(directory, proxy_port, carrier.port, desk_port)?;
     let desk = founding::open_desk(&programs, &topology, &consortium, desk_port, DaemonLifetime::Story)?;
     austria.append_config(&format!("[certificate]\ndesk = \"127.0.0.1:{desk_port}\""))?;
+
+    // Austria begins with a wrong proxy password.
     let credentials = austria.directory.join("proxy.credentials");
     std::fs::write(&credentials, "hub:wrong\n")?;
     only_dial(
         austria,
-        &format!("proxy = \"http://127.0.0.1:{port}\"\nproxy_credentials_file = \"proxy.credentials\""),
+        &format!("proxy = \"http://127.0.0.1:{proxy_port}\"\nproxy_credentials_file = \"proxy.credentials\""),
     )?;
     only_dial(luxembourg, "")?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
 
     story.step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
-        wait_for_log(austria, "credentials rejected (407)")?;
-        wait_for_log(austria, "automatic renewal fails")?;
-        ensure!(network.hub(AUSTRIA).status()?.peers == 0, "Austria went round its proxy");
-        std::fs::write(&credentials, "hub:secret\n")?;
-        wait_for_log(austria, "access denied (403)")?;
-        wait_for_log(austria, "the issuing service works again")?;
-        network
-            .wait(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
+        check_proxy_rules(&mut network, &credentials)
     })?;
-    let alert = story.step("A TLP:RED alert for Luxembourg has no path", || {
-        let alert = send_alert(&network)?;
-        network.hub(LUXEMBOURG).run(&["alert", "show", &alert], &[NOT_FOUND])?;
-        ensure!(wait_for_log(austria, "access denied (403)")? == 1, "the log repeats a cause");
-        wait_for_text(&mut network, AUSTRIA, "peers", 0, "access denied (403)")?;
-        wait_for_text(&mut network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
-        Ok(alert)
-    })?;
+    let alert = story.step("A TLP:RED alert for Luxembourg has no path", || check_alert_is_queued(&mut network))?;
+
     story.step("The officers make Estonia a carrier, and the alert arrives", || {
         let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
         network.hub(CARRIER).import_roster(&roster)?;
@@ -77,33 +70,65 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         wait_for_text(&mut network, AUSTRIA, "peers", 0, "connected through EE")?;
         alert_arrives(&mut network, &alert)
     })?;
-    story.step("A TLP:RED event reaches Luxembourg alone", || {
-        let (uuid, mut event) = fixture::small("carried");
-        event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
-        let file = directory.join("red.json");
-        std::fs::write(&file, event.to_string())?;
-        network.hub(AUSTRIA).publish(&file, &["--to", "LU"])?;
-        network.wait(LUXEMBOURG, "the event", DEADLINE, |hub| hub.show(&uuid))?;
-        ensure!(network.hub(CARRIER).show(&uuid)?.is_none(), "the carrier has the event");
-        Ok(())
-    })?;
-    story.step("Luxembourg fetches an attachment from Austria", || {
-        let capture = SparseTestFile::write(directory.join("capture.bin"), 4)?;
-        let id = capture.add(network.hub(AUSTRIA), "LU")?;
-        wait_for_manifest(&mut network, LUXEMBOURG, &id)?;
-        let copy = directory.join("copy.bin");
-        run_program(network.hub(LUXEMBOURG).command(&["attachment", "get", &id, "--out"]).arg(&copy), &[0])?;
-        capture.check_copy(&copy)
-    })?;
+    story.step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(&mut network, directory))?;
+    story
+        .step("Luxembourg fetches an attachment from Austria", || check_carried_attachment(&mut network, directory))?;
     story.step("An alert that is sent while the carrier is down arrives after its restart", || {
         network.kill(CARRIER)?;
         let alert = send_alert(&network)?;
         network.restart(CARRIER)?;
         alert_arrives(&mut network, &alert)
     })?;
+
     network.stop_all()?;
     desk.stop()?;
     squid.stop()
+}
+
+/// Checks that Austria stays offline while the proxy rejects its password, and comes online once the file has the right one.
+fn check_proxy_rules(network: &mut Network<'_>, credentials: &Path) -> Result<()> {
+    let austria = network.hub(AUSTRIA).site;
+    wait_for_log(austria, "credentials rejected (407)")?;
+    wait_for_log(austria, "automatic renewal fails")?;
+    ensure!(network.hub(AUSTRIA).status()?.peers == 0, "Austria went round its proxy");
+
+    std::fs::write(credentials, "hub:secret\n")?;
+    wait_for_log(austria, "access denied (403)")?;
+    wait_for_log(austria, "the issuing service works again")?;
+    network.wait(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
+}
+
+/// Sends an alert that cannot reach Luxembourg, checks that Austria says why, and returns the alert's id.
+fn check_alert_is_queued(network: &mut Network<'_>) -> Result<String> {
+    let alert = send_alert(network)?;
+    network.hub(LUXEMBOURG).run(&["alert", "show", &alert], &[NOT_FOUND])?;
+
+    ensure!(wait_for_log(network.hub(AUSTRIA).site, "access denied (403)")? == 1, "the log repeats a cause");
+    wait_for_text(network, AUSTRIA, "peers", 0, "access denied (403)")?;
+    wait_for_text(network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
+    Ok(alert)
+}
+
+fn check_carried_event(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let (uuid, mut event) = fixture::small("carried");
+    event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
+    let file = directory.join("red.json");
+    std::fs::write(&file, event.to_string())?;
+
+    network.hub(AUSTRIA).publish(&file, &["--to", "LU"])?;
+    network.wait(LUXEMBOURG, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+    ensure!(network.hub(CARRIER).show(&uuid)?.is_none(), "the carrier has the event");
+    Ok(())
+}
+
+fn check_carried_attachment(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let capture = SparseTestFile::write(directory.join("capture.bin"), 4)?;
+    let id = capture.add(network.hub(AUSTRIA), "LU")?;
+    wait_for_manifest(network, LUXEMBOURG, &id)?;
+
+    let copy = directory.join("copy.bin");
+    run_program(network.hub(LUXEMBOURG).command(&["attachment", "get", &id, "--out"]).arg(&copy), &[0])?;
+    capture.check_copy(&copy)
 }
 
 /// Removes a hub's listener, and adds `settings` to its `[network]`.
@@ -114,7 +139,10 @@ fn only_dial(site: &HubSite, settings: &str) -> Result<()> {
     Ok(std::fs::write(site.config(), config.replace(&listen, &format!("listen = []\n{settings}")))?)
 }
 
-/// Started by root, Squid changes to a user who cannot open the test's files. It therefore gets none, and `sed` checks the password.
+/// Starts Squid on `port`. It asks for a password, and tunnels only to `hub_port` and `desk_port`.
+///
+/// Started by root, Squid changes to a user who cannot open the test's files. It therefore gets none, and `sed`
+/// checks the password.
 fn start_squid(directory: &Path, port: u16, hub_port: u16, desk_port: u16) -> Result<Daemon> {
     let config = directory.join("squid.conf");
     let text = format!(
@@ -136,10 +164,12 @@ http_access allow CONNECT hub_address hub_port
 http_access deny all
 "
     );
+
     std::fs::write(&config, text)?;
     let mut command = command_killed_with_parent(Path::new(SQUID));
     command.args(["-N", "-d", "1", "-n", &format!("cresset{port}"), "-f"]).arg(&config);
     let squid = Daemon::start(&mut command, &directory.join("squid.log"))?;
+
     eventually("Squid to listen", DEADLINE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
     Ok(squid)
 }

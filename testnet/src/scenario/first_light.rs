@@ -1,11 +1,14 @@
 //! The demo: three hubs form a consortium, share an event under TLP, survive an outage and a crash, and are audited.
 
+mod summary;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use cresset_sim::SeededRandom;
 
+use self::summary::DemoSummary;
 use super::{formats, handshake, release_words};
 use crate::answers::PublishedObject;
 use crate::audit;
@@ -32,6 +35,8 @@ const CRASH_EVENTS: usize = 40;
 /// Timeout for other hubs to confirm a checkpoint.
 const CONFIRM_DEADLINE: Duration = Duration::from_secs(150);
 
+/// Runs the demo in `directory` and prints its summary. `seed` chooses the moment of the crash and the bit that is
+/// flipped.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_any_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -42,7 +47,8 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let mut network = story.step("Start the three hubs", || start(&story, &programs, &topology))?;
     story.step("A TLS client without post-quantum key exchange tries to connect", || knock(&story, &network))?;
-    let mut tale = FirstLightDemo {
+
+    let mut demo = FirstLightDemo {
         story: &story,
         network: &mut network,
         directory,
@@ -50,11 +56,11 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         random: SeededRandom::new(seed),
         agreed: 0,
     };
-    let figures = tale.tell(&programs)?;
+    let summary = demo.tell(&programs)?;
     drop(network);
 
     println!("\nSummary");
-    figures.tell(&story);
+    summary.print(&story);
     println!("\nOpen the auditor's report in a browser:\n    {}", report_file(directory).display());
     println!("\nNext: start three hubs with sample accounts and this event, and get commands to try:");
     println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
@@ -69,6 +75,7 @@ fn report_file(directory: &Path) -> PathBuf {
 fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     let mut rows = Vec::new();
     for (n, hub) in network.hubs().enumerate() {
         let memory =
@@ -99,43 +106,27 @@ struct FirstLightDemo<'t, 'a> {
     agreed: u64,
 }
 
-/// Measurements for the final summary.
-#[derive(Debug, Default)]
-struct DemoSummary {
-    units: usize,
-    released: Vec<(String, usize, usize)>,
-    publish: Duration,
-    everywhere: Duration,
-    caught_up: Duration,
-    acknowledged: usize,
-    unanswered: usize,
-    back: Duration,
-    leaves: u64,
-    objects: u64,
-    sign_ms: Option<f64>,
-    verdict: String,
-    flipped: String,
-}
-
 impl FirstLightDemo<'_, '_> {
     fn tell(&mut self, programs: &Programs) -> Result<DemoSummary> {
-        let mut figures = DemoSummary::default();
+        let mut summary = DemoSummary::default();
         let event = fixture::write_beacon(self.directory, self.group()?)?;
-        self.step("Austria previews what each hub would receive (dry run)", |tale| tale.dry_run(&event))?;
-        self.step("Austria publishes the event", |tale| tale.publish(&event, &mut figures))?;
-        self.step("Austria shares a STIX bundle and a CSAF advisory", |tale| {
-            formats::demonstrate(tale.story, tale.network, tale.directory)
+        self.step("Austria previews what each hub would receive (dry run)", |demo| demo.dry_run(&event))?;
+        self.step("Austria publishes the event", |demo| demo.publish(&event, &mut summary))?;
+
+        self.step("Austria shares a STIX bundle and a CSAF advisory", |demo| {
+            formats::demonstrate(demo.story, demo.network, demo.directory)
         })?;
-        self.step("Austria withdraws an event that it published by mistake", |tale| {
-            withdrawal::demonstrate(tale.story, tale.network, tale.directory)
+        self.step("Austria withdraws an event that it published by mistake", |demo| {
+            withdrawal::demonstrate(demo.story, demo.network, demo.directory)
         })?;
-        self.step("Luxembourg is offline while Austria publishes an update", |tale| tale.away(&mut figures))?;
-        self.step("Austria is killed (kill -9) while it publishes", |tale| tale.crash(&mut figures))?;
-        let bundles = self.step("Each hub exports its log for its auditor", |tale| tale.export(&mut figures))?;
-        figures.sign_ms = figures::sign_ms(self.network.hub(ESTONIA).site)?;
+        self.step("Luxembourg is offline while Austria publishes an update", |demo| demo.away(&mut summary))?;
+        self.step("Austria is killed (kill -9) while it publishes", |demo| demo.crash(&mut summary))?;
+
+        let bundles = self.step("Each hub exports its log for its auditor", |demo| demo.export(&mut summary))?;
+        summary.sign_ms = figures::sign_ms(self.network.hub(ESTONIA).site)?;
         self.network.stop_all()?;
-        self.step("An auditor verifies all three logs offline", |tale| tale.audit(programs, &bundles, &mut figures))?;
-        Ok(figures)
+        self.step("An auditor verifies all three logs offline", |demo| demo.audit(programs, &bundles, &mut summary))?;
+        Ok(summary)
     }
 
     fn step<T>(&mut self, title: &str, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
@@ -147,12 +138,14 @@ impl FirstLightDemo<'_, '_> {
         let before = self.network.hub(AUSTRIA).status()?.size;
         let options: Vec<&str> = ADDRESSING.into_iter().chain(["--dry-run"]).collect();
         let object = self.publish_one(event, &options)?;
+
         self.story.say(&format!(
             "The MISP event has {} parts (units) with mixed TLP labels, and one identifies a victim. It is addressed to \
              Estonia by name, and to the working group of Austria and Luxembourg.",
             object.units
         ));
         release_words::tell(self.story, &object, &|country| self.name(country));
+
         if !object.views.is_empty() || object.release.is_some() {
             bail!("a dry run released something");
         }
@@ -161,25 +154,30 @@ impl FirstLightDemo<'_, '_> {
         Ok(())
     }
 
-    fn publish(&mut self, event: &Path, figures: &mut DemoSummary) -> Result<()> {
+    /// Publishes the event at Austria, times its delivery, and checks that each hub got exactly what was released
+    /// to it.
+    fn publish(&mut self, event: &Path, summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         let object = self.publish_one(event, &ADDRESSING)?;
-        figures.publish = began.elapsed();
-        figures.units = object.units;
+        summary.publish_time = began.elapsed();
+        summary.units = object.units;
         for hub in &object.hubs {
-            figures.released.push((self.name(&hub.country), hub.released.len(), hub.held.len()));
+            summary.released.push((self.name(&hub.country), hub.released.len(), hub.held.len()));
         }
+
         self.wait_for(&[LUXEMBOURG, ESTONIA], &object)?;
-        figures.everywhere = began.elapsed();
+        summary.delivery_time = began.elapsed();
         self.network.wait_until_equal()?;
+
         self.story.say(&format!(
             "Austria sent {} views of the event, each encrypted for its recipients only. The views and the policy decision \
              are {} entries in its log, signed in {:.0} ms. Both other hubs had the event after {:.1} s.",
             object.views.len(),
             object.leaves().count(),
-            figures.publish.as_secs_f64() * 1_000.0,
-            figures.everywhere.as_secs_f64()
+            summary.publish_time.as_secs_f64() * 1_000.0,
+            summary.delivery_time.as_secs_f64()
         ));
+
         self.check_units(&object)?;
         self.look_for_values()
     }
@@ -202,86 +200,100 @@ impl FirstLightDemo<'_, '_> {
         Ok(())
     }
 
-    /// Looks for one value of each kind at every hub.
+    /// Searches every hub for one value of each kind, checks that only the intended hubs have it, and prints the
+    /// table.
     fn look_for_values(&self) -> Result<()> {
+        // The flags say whether Austria, Luxembourg and Estonia must have the value.
         let expected = [
             ("TLP:GREEN", GREEN_VALUE, [true, true, true]),
             ("TLP:AMBER for the group", GROUP_VALUE, [true, true, false]),
             ("TLP:RED for Estonia", RED_VALUE, [true, false, true]),
             ("the victim", VICTIM_VALUE, [true, false, false]),
         ];
-        let names = self.network.hubs().map(|hub| hub.site.name.clone());
-        let mut rows = vec![
-            ["cresset search".to_owned(), String::new()].into_iter().chain(names).chain([String::new()]).collect(),
-        ];
-        for (what, value, held) in expected {
-            let mut row = vec![value.to_owned(), what.to_owned()];
-            for (hub, held) in self.network.hubs().zip(held) {
-                if (hub.search(value)? > 0) != held {
-                    let is = if held { "misses" } else { "holds" };
-                    bail!("{} {is} `{value}` ({what})", hub.site.name);
+
+        let mut header = vec!["cresset search".to_owned(), String::new()];
+        header.extend(self.network.hubs().map(|hub| hub.site.name.clone()));
+        header.push(String::new());
+        let mut rows = vec![header];
+
+        for (kind, value, expected_by_hub) in expected {
+            let mut row = vec![value.to_owned(), kind.to_owned()];
+            for (hub, is_expected) in self.network.hubs().zip(expected_by_hub) {
+                let is_found = hub.search(value)? > 0;
+                if is_found != is_expected {
+                    let verb = if is_expected { "misses" } else { "holds" };
+                    bail!("{} {verb} `{value}` ({kind})", hub.site.name);
                 }
-                row.push(if held { "found" } else { "-" }.to_owned());
+                row.push(if is_found { "found" } else { "-" }.to_owned());
             }
             row.push(String::new());
             rows.push(row);
         }
+
         self.story.table(&rows);
         Ok(())
     }
 
-    fn away(&mut self, figures: &mut DemoSummary) -> Result<()> {
+    /// Publishes an update while Luxembourg is stopped, and checks that it catches up after its restart.
+    fn away(&mut self, summary: &mut DemoSummary) -> Result<()> {
         let update = fixture::write_beacon_update(self.directory, self.group()?)?;
         self.network.stop(LUXEMBOURG)?;
         self.story.say("Luxembourg stops (SIGTERM).");
+
         let object = self.publish_one(&update, &ADDRESSING)?;
         self.wait_for(&[ESTONIA], &object)?;
         self.story.say(&format!(
             "Austria publishes version {} with one more domain under TLP:GREEN. Estonia has it.",
             object.version
         ));
+
         let began = Instant::now();
         self.network.restart(LUXEMBOURG)?;
         self.wait_for(&[LUXEMBOURG], &object)?;
         self.network.wait_until_equal()?;
         // More leaves may follow within this second, so use the previous one.
         self.agreed = jiff::Timestamp::now().as_second().unsigned_abs().saturating_sub(1);
-        figures.caught_up = began.elapsed();
+        summary.catch_up_time = began.elapsed();
+
         if self.network.hub(LUXEMBOURG).search(UPDATE_VALUE)? == 0 {
             bail!("Luxembourg has the update but does not find `{UPDATE_VALUE}`");
         }
         self.story.say(&format!(
             "Luxembourg restarts and catches up in {:.1} s. There, `cresset search {UPDATE_VALUE}` now finds the event.",
-            figures.caught_up.as_secs_f64()
+            summary.catch_up_time.as_secs_f64()
         ));
         Ok(())
     }
 
-    fn crash(&mut self, figures: &mut DemoSummary) -> Result<()> {
+    /// Kills Austria while it publishes, and checks that no acknowledged event is lost.
+    fn crash(&mut self, summary: &mut DemoSummary) -> Result<()> {
         let files = crash::write_events(self.directory, "crash", CRASH_EVENTS)?;
         let moment = KillPoint::within(CRASH_EVENTS, &mut self.random);
         let promises = crash::kill_while_publishing(self.network, AUSTRIA, &files, moment)?;
-        (figures.acknowledged, figures.unanswered) = (promises.objects.len(), promises.unanswered);
+        summary.acknowledged = promises.objects.len();
+        summary.unanswered = promises.unanswered;
         self.story.say(&format!(
             "Three clients publish {CRASH_EVENTS} small events. Austria is killed {} ms after acknowledgement number {}. In \
              total, {} events were acknowledged and {} were not.",
-            moment.then_ms, moment.acknowledged, figures.acknowledged, figures.unanswered
+            moment.then_ms, moment.acknowledged, summary.acknowledged, summary.unanswered
         ));
+
         let began = Instant::now();
         self.network.restart(AUSTRIA)?;
         self.network.wait_until_connected()?;
-        figures.back = began.elapsed();
+        summary.restart_time = began.elapsed();
+
         self.network.wait_until_equal()?;
         crash::check_promises(self.network, AUSTRIA, &promises)?;
         self.story.say(&format!(
             "After restarting, Austria checks its log against its peers' copies, and can sign again after {:.1} s. Every \
              acknowledged event is in its log and at all three hubs, and all copies of the log agree.",
-            figures.back.as_secs_f64()
+            summary.restart_time.as_secs_f64()
         ));
         Ok(())
     }
 
-    fn export(&mut self, figures: &mut DemoSummary) -> Result<Vec<PathBuf>> {
+    fn export(&mut self, summary: &mut DemoSummary) -> Result<Vec<PathBuf>> {
         self.wait_until_confirmed()?;
         let mut bundles = Vec::new();
         let mut rows = Vec::new();
@@ -290,13 +302,13 @@ impl FirstLightDemo<'_, '_> {
             let bundle = self.directory.join(format!("bundle-{}", hub.site.country.to_lowercase()));
             let exported = hub.export(&bundle)?;
             let status = hub.status()?;
-            figures.leaves += status.signed_size;
-            figures.objects = figures.objects.max(status.objects);
-            let what = format!(
+            summary.leaves += status.signed_size;
+            summary.objects = summary.objects.max(status.objects);
+            let description = format!(
                 "{} files, {} entries: its own log and its copies of the other logs",
                 exported.files, exported.leaves
             );
-            rows.push(vec![hub.site.name.clone(), what]);
+            rows.push(vec![hub.site.name.clone(), description]);
             bundles.push(bundle);
         }
         self.story.table(&rows);
@@ -309,11 +321,11 @@ impl FirstLightDemo<'_, '_> {
             .say("Waiting about a minute for each hub to record the other hubs' signed checkpoints in its own log.");
         let others = HUBS - 1;
         let confirmed = self.network.wait(AUSTRIA, "the others to confirm the event", CONFIRM_DEADLINE, |hub| {
-            let by = hub.show(BEACON_UUID)?.context("the event is gone")?.anchoring.confirmed_by;
-            if by.len() < others {
-                bail!("it is confirmed by {} of {others}", by.len());
+            let countries = hub.show(BEACON_UUID)?.context("the event is gone")?.anchoring.confirmed_by;
+            if countries.len() < others {
+                bail!("it is confirmed by {} of {others}", countries.len());
             }
-            Ok(Some(by))
+            Ok(Some(countries))
         })?;
         let names: Vec<String> = confirmed.iter().map(|country| self.name(country)).collect();
         self.story.say(&format!(
@@ -323,30 +335,36 @@ impl FirstLightDemo<'_, '_> {
         Ok(())
     }
 
-    fn audit(&mut self, programs: &Programs, bundles: &[PathBuf], figures: &mut DemoSummary) -> Result<()> {
+    /// Audits the exported bundles, writes the report, and checks that one flipped bit changes the verdict.
+    fn audit(&mut self, programs: &Programs, bundles: &[PathBuf], summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         let untouched = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
         let seconds = began.elapsed().as_secs_f64();
-        figures.verdict = untouched.verdict.clone();
+        summary.verdict = untouched.verdict.clone();
         self.story.say(&format!(
             "The auditor verifies every log entry, signature and release decision from the three exported bundles alone, in \
              {seconds:.1} s. Everything up to the update must also be confirmed in another hub's log."
         ));
+
         if untouched.code >= FAULT_MIN {
             bail!("the audit of what the hubs exported is {}:{}", untouched.verdict, untouched.findings());
         }
         audit::write_report(programs, bundles, &self.founded.consortium, self.agreed, &report_file(self.directory))?;
+
+        // The flip is undone at once, so that the bundle stays as it was exported.
         let flip = audit::flip(&bundles[AUSTRIA], &mut self.random)?;
         let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
         flip.undo()?;
-        figures.flipped = flipped.verdict.clone();
-        let row = |what: &str, replay: &audit::AuditRunResult| {
-            vec![what.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
+        summary.flipped_verdict = flipped.verdict.clone();
+
+        let row = |label: &str, replay: &audit::AuditRunResult| {
+            vec![label.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
         };
         self.story.table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
-        let place = flip.position;
+        let position = flip.position;
         let name = short(&flip.name);
-        self.story.say(&format!("The flipped bit is in Austria's bundle, in {name}, byte {place} of {}.", flip.len));
+        self.story.say(&format!("The flipped bit is in Austria's bundle, in {name}, byte {position} of {}.", flip.len));
+
         if flipped.verdict == untouched.verdict {
             bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
         }
@@ -401,44 +419,3 @@ const LOG_ID_SHOWN: usize = 8;
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
 /// The lowest exit code of `cresset-audit replay` that means a verification failure.
 const FAULT_MIN: i32 = 20;
-
-impl DemoSummary {
-    fn tell(&self, story: &StepReporter) {
-        let per_hub =
-            self.released.iter().map(|(name, released, held)| format!("{name} {released} (held back {held})"));
-        let ms = |duration: Duration| format!("{:.0} ms", duration.as_secs_f64() * 1_000.0);
-        let seconds = |duration: Duration| format!("{:.1} s", duration.as_secs_f64());
-        let rows = [
-            ("released", format!("of {} units: {}", self.units, per_hub.collect::<Vec<_>>().join(", "))),
-            (
-                "speed",
-                format!(
-                    "published and signed in {}, received by both other hubs after {}",
-                    ms(self.publish),
-                    seconds(self.everywhere)
-                ),
-            ),
-            ("away", format!("Luxembourg caught up in {}", seconds(self.caught_up))),
-            (
-                "crash",
-                format!(
-                    "{} acknowledged and all kept, {} unacknowledged; restarted in {}",
-                    self.acknowledged,
-                    self.unanswered,
-                    seconds(self.back)
-                ),
-            ),
-            (
-                "signing",
-                self.sign_ms.map_or_else(
-                    || "not measured".to_owned(),
-                    |ms| format!("about {:.0} ms per checkpoint, for both signatures", ms.max(1.0)),
-                ),
-            ),
-            ("logs", format!("{} entries in three logs, {} objects", self.leaves, self.objects)),
-            ("audit", format!("{} as exported, {} with one bit flipped", self.verdict, self.flipped)),
-            ("total", format!("{:.0} s; nothing is left running", story.seconds())),
-        ];
-        story.table(&rows.map(|(what, text)| vec![what.to_owned(), text]));
-    }
-}

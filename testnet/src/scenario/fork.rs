@@ -36,11 +36,13 @@ const MEET_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     ensure!(hubs >= HUBS_MIN, "the fork scenario needs at least {HUBS_MIN} hubs");
+
     let programs = Programs::locate()?;
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
     divide(&mut topology)?;
     let story = StepReporter::new();
     println!("A fork: Austria's hub runs twice with one key, in the two halves of a divided network of {hubs} hubs.");
+
     let founded = founding::found(&story, &programs, &topology, None)?;
     story
         .step("Austria opens its log; then somebody copies its machine", || open_and_copy(&programs, &mut topology))?;
@@ -65,6 +67,7 @@ fn divide(topology: &mut Topology) -> Result<()> {
     topology.save()
 }
 
+/// Lets Austria open its log, then adds a copy of its machine, keys included, to the other half of the network.
 fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
     let alone = Topology { hubs: vec![topology.hubs[AUSTRIA].clone()], ..topology.clone() };
     let mut network = Network::start(programs, &alone, DaemonLifetime::Story)?;
@@ -81,6 +84,7 @@ fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
         elsewhere: None,
         ..austria.twin(topology.root.join("at-twin"))?
     };
+
     disk::copy(&austria.directory, &twin.directory)?;
     twin.write_config(&programs.softtoken)?;
     token::write_configuration(&token::configuration_file(&twin.directory), &[&twin.directory])?;
@@ -113,6 +117,7 @@ fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Pa
             network.wait(m, "the event of its half", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
         }
     }
+
     let [north, south] = [LUXEMBOURG, LUXEMBOURG + 2].map(|n| network.hub(n).log_state("AT"));
     let north = north?;
     let south = south?;
@@ -133,34 +138,44 @@ fn meet(
     bridge.write_config(&programs.softtoken)?;
     let restarted = Timestamp::now();
     network.restart(LUXEMBOURG)?;
-    let mut common: Option<Vec<EvidenceItem>> = None;
-    for n in honest(network).collect::<Vec<_>>() {
-        let found = network.wait(n, "the proof", MEET_DEADLINE, |hub| {
-            let mut evidence = hub.evidence()?;
-            evidence.retain(|item| item.common.is_some());
-            Ok((!evidence.is_empty()).then_some(evidence))
-        })?;
-        match &common {
-            Some(common) if *common != found => bail!("{} has other evidence", network.hub(n).site.name),
-            _ => common = Some(found),
-        }
-    }
+
+    let common = wait_for_same_evidence(network)?;
+
     // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
-    let met = logged(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
-    let mut took = Duration::ZERO;
+    let connected_at = logged(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
+    let mut slowest = Duration::ZERO;
     for n in honest(network) {
-        let proven = logged(&topology.hubs[n], &["signed two histories"], restarted)?;
-        took = took.max(Duration::try_from(proven.duration_since(met)).unwrap_or_default());
+        let proven_at = logged(&topology.hubs[n], &["signed two histories"], restarted)?;
+        slowest = slowest.max(Duration::try_from(proven_at.duration_since(connected_at)).unwrap_or_default());
     }
+
     let evidence = common.context("there is no honest hub")?;
     let leaves = evidence.first().and_then(|item| item.common).unwrap_or_default();
     story.say(&format!(
         "{:.1} s after the first session (target: {EVIDENCE_TARGET_S} s), each of {} honest hubs has the proof, and has frozen \
          the log at {leaves} leaves.",
-        took.as_secs_f64(),
+        slowest.as_secs_f64(),
         honest(network).count(),
     ));
     Ok(evidence)
+}
+
+/// Waits until every honest hub has proof of the fork, and fails unless all have the same.
+fn wait_for_same_evidence(network: &mut Network<'_>) -> Result<Option<Vec<EvidenceItem>>> {
+    let mut common: Option<Vec<EvidenceItem>> = None;
+    for n in honest(network) {
+        let evidence = network.wait(n, "the proof", MEET_DEADLINE, |hub| {
+            let mut evidence = hub.evidence()?;
+            evidence.retain(|item| item.common.is_some());
+            Ok((!evidence.is_empty()).then_some(evidence))
+        })?;
+
+        match &common {
+            Some(common) if *common != evidence => bail!("{} has other evidence", network.hub(n).site.name),
+            _ => common = Some(evidence),
+        }
+    }
+    Ok(common)
 }
 
 fn verify(
@@ -175,11 +190,12 @@ fn verify(
         let files = hub.site.directory.join("evidence");
         run_program(hub.command(&["evidence", "--write"]).arg(&files), &[0])?;
         let file = std::fs::read_dir(&files)?.next().context("no file was written")??;
+
         let mut audit = programs.command("cresset-audit");
         audit.args(["evidence", "verify"]).arg(file.path()).args(["--consortium", &founded.consortium]);
-        let told = run_program(audit.arg("--roster").arg(roster_file(topology, 1)), &[0])?;
+        let output = run_program(audit.arg("--roster").arg(roster_file(topology, 1)), &[0])?;
         if n == LUXEMBOURG {
-            String::from_utf8_lossy(&told.stdout).lines().for_each(|line| story.say(line));
+            String::from_utf8_lossy(&output.stdout).lines().for_each(|line| story.say(line));
         }
     }
     Ok(())
@@ -191,6 +207,7 @@ fn go_on(network: &mut Network<'_>, directory: &Path, evidence: &[EvidenceItem])
     for n in honest(network).collect::<Vec<_>>() {
         network.wait(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
     }
+
     network.kill(LUXEMBOURG)?;
     network.restart(LUXEMBOURG)?;
     let luxembourg: Hub<'_> = network.hub(LUXEMBOURG);
@@ -210,16 +227,18 @@ fn come_back(
 ) -> Result<()> {
     let honest: Vec<usize> = honest(network).collect();
     network.stop(network.hubs().count() - 1)?;
-    let back = way_back::by_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
+    let recovery = way_back::by_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
+
     let (uuid, file) = fixture::write_small(&topology.root, "event-of-the-next-generation")?;
     network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;
     for n in honest {
         network.wait(n, "Austria's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
     }
-    let took = back.took.as_secs_f64();
+
+    let seconds = recovery.took.as_secs_f64();
     story.say(&format!(
-        "{took:.0} s after Austria's request, {} is signed and all hubs accept its objects.",
-        back.origin
+        "{seconds:.0} s after Austria's request, {} is signed and all hubs accept its objects.",
+        recovery.origin
     ));
     Ok(())
 }

@@ -26,6 +26,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     founding::found(&story, &programs, &topology, None)?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     let uuids = story
         .step("One command publishes a sample of each format", || share(&story, &mut network, directory, &SAMPLES))?;
     story.step("Their TLP:RED parts never reach the other hub", || canary::check(&story, &network, &uuids))?;
@@ -44,11 +45,13 @@ pub(super) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, direc
     share(story, network, directory, &[STIX, CSAF]).map(drop)
 }
 
-/// Publishes samples with one command, and returns the UUIDs of their objects.
+/// Publishes samples with one command, checks that each arrives without its TLP:RED part, and returns their
+/// objects' UUIDs.
 fn share(story: &StepReporter, network: &mut Network<'_>, directory: &Path, samples: &[Sample]) -> Result<Vec<String>> {
     let files = samples.iter().map(|sample| sample.write(directory)).collect::<Result<Vec<_>>>()?;
     let report = publish(network.hub(PUBLISHER), &files, "")?;
     arrives(network, &report)?;
+
     let mut rows = Vec::new();
     for (sample, path) in samples.iter().zip(&files) {
         let file = report.files.iter().find(|file| file.path == *path).context("a file is not in the report")?;
@@ -59,21 +62,28 @@ fn share(story: &StepReporter, network: &mut Network<'_>, directory: &Path, samp
             file.format,
             file.error
         );
+
         let object = report.objects.iter().find(|object| file.objects.contains(&object.uuid)).context("no object")?;
-        let shown = network.wait(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
-        ensure!(shown.units.len() == object.released() && shown.units.len() > 1, "{} is not as released", sample.name);
+        let received = network.wait(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
         ensure!(
-            shown.units.iter().all(|unit| !unit.tlp.contains("RED")),
+            received.units.len() == object.released() && received.units.len() > 1,
+            "{} is not as released",
+            sample.name
+        );
+        ensure!(
+            received.units.iter().all(|unit| !unit.tlp.contains("RED")),
             "{} arrives with its TLP:RED part",
             sample.name
         );
+
         let held: usize = object.hubs.first().map_or(0, |hub| hub.held.len());
         rows.push(vec![
             sample.name.to_owned(),
             sample.format.to_owned(),
-            format!("{} units sent, {held} held back", shown.units.len()),
+            format!("{} units sent, {held} held back", received.units.len()),
         ]);
     }
+
     story.table(&rows);
     Ok(report.objects.into_iter().map(|object| object.uuid).collect())
 }
@@ -84,9 +94,11 @@ fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let noise = (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
     let bytes: Vec<u8> = b"PK\x03\x04".iter().copied().chain(noise).collect();
     std::fs::write(&file, &bytes)?;
+
     let refusal = network.hub(PUBLISHER).run(&["publish", &file.to_string_lossy()], &[1])?.stderr;
     let refusal = String::from_utf8_lossy(&refusal);
     ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "unexpected output: {refusal}");
+
     let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green --not-inspected")?;
     arrives(network, &report)?;
     let uuid = &report.objects.first().context("no object")?.uuid;

@@ -26,19 +26,24 @@ const FI: usize = 3;
 const GROUP_EVENTS: u64 = 20;
 const DEADLINE: Duration = Duration::from_secs(90);
 
+/// Admits Portugal and Finland after Austria has published, and checks which of the earlier events each receives.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::of_countries(directory, &["AT", "LU", "PT", "FI"], 1)?;
     let founders = Topology { hubs: topology.hubs[..PT].to_vec(), ..topology.clone() };
     let story = StepReporter::new();
     println!("History: Portugal and Finland join after Austria has published.");
+
     let group = GroupPlan { name: "demo", members: &["AT", "LU"] };
     let id = founding::found(&story, &programs, &founders, Some(group))?.consortium;
     let mut network = Network::start(&programs, &founders, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     story.step("Austria publishes", || publish_all(network.hub(AT), directory))?;
+
+    // The last step restores this backup, which knows nothing of the new hubs.
     let backup = directory.join("backup");
     network.hub(AT).backup(&backup)?;
+
     story.step("The officers admit both hubs, with history", || {
         let office = TestPkiAdmin { programs: &programs, topology: &topology };
         let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
@@ -47,53 +52,74 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
         network.stop_all()
     })?;
+
+    // Portugal watches the events' domains, to show that history triggers no notification.
     let runtime = Runtime::new()?;
     let mut webhook = runtime.block_on(Webhook::start(directory))?;
     let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
     topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))?;
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
+
     story.step("TLP:GREEN arrives without a command", || {
         receives(&mut consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
         receives(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
     })?;
     story.step("The group's TLP:AMBER arrives after one approval", || {
-        let waiting = "1 with TLP:AMBER waiting for `cresset history approve demo`";
-        wait_for_text(&mut consortium.network, AT, "history", 0, waiting)?;
-        wait_for_text(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
-        consortium.hub(AT).text(&["history"])?.lines().for_each(|line| story.say(line));
-        consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
-        receives(&mut consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
+        check_amber_needs_approval(&story, &mut consortium)
     })?;
     story.step("Portugal is notified of a new event, but was not of history", || {
-        let (uuid, file) = fixture::write_small(directory, "live")?;
-        consortium.hub(AT).publish(&file, &[])?;
-        let (_, first) = runtime.block_on(webhook.next_call()).context("no notification came")?;
-        let text = first.to_string();
-        ensure!(text.contains(&uuid) && !text.contains(&fixture::uuid_of("amber")), "the first notification is {text}");
-        Ok(())
+        check_first_notification(consortium.hub(AT), &runtime, &mut webhook, directory)
     })?;
     story.step("A withdrawal reaches the new holders", || {
         let uuid = fixture::uuid_of("group-0");
         withdrawal::withdraw(consortium.hub(AT), &uuid, "personal-data", "names a person")?;
         consortium.drops(&uuid)
     })?;
-    story.step("The auditor replays and lists the history", || {
-        let bundles = consortium.export("bundles")?;
-        consortium.verify(&bundles, &[])?;
-        let listed = audit::ask(&programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
-        let rows = audit::rows(&listed, &["to", "tlp"])?;
-        let counts = ["PT TLP:GREEN", "PT TLP:AMBER", "FI TLP:GREEN"]
-            .map(|wanted| rows.iter().filter(|row| row.as_str() == wanted).count() as u64);
-        ensure!(counts == [GROUP_EVENTS + 1, 1, GROUP_EVENTS + 1], "the auditor lists {rows:?}");
-        Ok(())
-    })?;
+    story
+        .step("The auditor replays and lists the history", || check_audit_lists_history(&programs, &mut consortium))?;
     story.step("After a restore, a stricter version still withdraws the history", || {
         restore_and_restrict(&mut consortium, &backup, directory)
     })?;
+
     consortium.network.stop_all()
 }
 
-/// The backup has neither the approval nor the record that Portugal got the TLP:AMBER event.
+fn check_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'_>) -> Result<()> {
+    let waiting = "1 with TLP:AMBER waiting for `cresset history approve demo`";
+    wait_for_text(&mut consortium.network, AT, "history", 0, waiting)?;
+    wait_for_text(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
+    consortium.hub(AT).text(&["history"])?.lines().for_each(|line| story.say(line));
+
+    consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
+    receives(consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
+}
+
+/// Publishes a new event, and checks that it is the first that the webhook hears of.
+fn check_first_notification(origin: Hub<'_>, runtime: &Runtime, webhook: &mut Webhook, directory: &Path) -> Result<()> {
+    let (uuid, file) = fixture::write_small(directory, "live")?;
+    origin.publish(&file, &[])?;
+
+    let (_, first) = runtime.block_on(webhook.next_call()).context("no notification came")?;
+    let text = first.to_string();
+    ensure!(text.contains(&uuid) && !text.contains(&fixture::uuid_of("amber")), "the first notification is {text}");
+    Ok(())
+}
+
+fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_>) -> Result<()> {
+    let bundles = consortium.export("bundles")?;
+    consortium.verify(&bundles, &[])?;
+
+    let releases = audit::ask(programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
+    let rows = audit::rows(&releases, &["to", "tlp"])?;
+    let counts = ["PT TLP:GREEN", "PT TLP:AMBER", "FI TLP:GREEN"]
+        .map(|wanted| rows.iter().filter(|row| row.as_str() == wanted).count() as u64);
+    ensure!(counts == [GROUP_EVENTS + 1, 1, GROUP_EVENTS + 1], "the auditor lists {rows:?}");
+    Ok(())
+}
+
+/// Restores Austria, raises the TLP:AMBER event to TLP:RED, and checks that Portugal loses it.
+///
+/// The backup has neither the approval nor the record that Portugal got the event.
 fn restore_and_restrict(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
     let origin = consortium.hub(AT);
     consortium.network.stop(AT)?;
@@ -104,6 +130,7 @@ fn restore_and_restrict(consortium: &mut Consortium<'_>, backup: &Path, director
         let progress: Value = hub.ask(&["history"])?;
         Ok((progress["running"].as_bool() == Some(false)).then_some(()))
     })?;
+
     let (uuid, mut event) = fixture::small("amber");
     event["Event"]["timestamp"] = json!("1790000100");
     event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);

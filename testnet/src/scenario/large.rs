@@ -28,33 +28,43 @@ const UNOPTIMISED_DIRECTORY: &str = "debug";
 const DEADLINE: Duration = Duration::from_secs(600);
 const ON_DEMAND: &str = "0s";
 
+/// Sends events with this many `attributes` along a line of four hubs, and checks their content and the hubs' peak
+/// memory.
 pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = row(directory)?;
     let story = StepReporter::new();
     founding::found(&story, &programs, &topology, None)?;
+
+    // The hub at each end of the line has a MISP server and an API client.
     let servers = MockMispServers::start(directory, &["first", "last"].map(str::to_owned))?;
     servers.all[0].connect(&topology.hubs[0], ON_DEMAND)?;
     servers.all[1].connect(&topology.hubs[HUBS - 1], ON_DEMAND)?;
     let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
-    let ends = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
+    let end_clients = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
     let runtime = Runtime::new().context("cannot start the async runtime")?;
-    let mut code = [0; HUBS];
-    note_code(&network, &mut code);
+
+    let mut code_mib = [0; HUBS];
+    note_code(&network, &mut code_mib);
     for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
         story.step(&format!("{attributes} attributes, {}", event.name()), || {
-            let came = match event {
+            let received = match event {
                 LargeEventCase::Fetched => fetch_and_give(&story, &mut network, &servers, event, attributes)?,
                 LargeEventCase::Whole | LargeEventCase::Redacted => {
-                    runtime.block_on(push_and_pull(&story, &ends, event, attributes))?
+                    runtime.block_on(push_and_pull(&story, &end_clients, event, attributes))?
                 }
             };
-            story.say(&format!("{} attributes came out as they went in.", event.compare(attributes, &came)?));
-            (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
-            note_code(&network, &mut code);
-            check_memory(&story, &network, code, programs.directory().ends_with(UNOPTIMISED_DIRECTORY))
+            story.say(&format!("{} attributes came out as they went in.", event.compare(attributes, &received)?));
+
+            for n in 1..HUBS {
+                wait_for_events(&mut network, n, count)?;
+            }
+            note_code(&network, &mut code_mib);
+            let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
+            check_memory(&story, &network, code_mib, is_unoptimised)
         })?;
     }
+
     network.stop_all()
 }
 
@@ -96,6 +106,7 @@ fn fetch_and_give(
     let published = began.elapsed().as_secs_f64();
     wait_for_events(network, HUBS - 1, 1)?;
     network.hub(HUBS - 1).run(&["misp", "push", "national"], &[0])?;
+
     story.say(&format!(
         "Published after {published:.1} s, on the far server after {:.1} s.",
         began.elapsed().as_secs_f64()
@@ -113,6 +124,7 @@ async fn push_and_pull(
     let document = event.document(attributes);
     let uuid = event.uuid();
     let megabytes = document.len() / 1_000_000;
+
     let began = Instant::now();
     let pushed = async { first.push(document).await.map(|_| began.elapsed()) };
     let (answered, pulled) = tokio::try_join!(pushed, last.pull(&uuid))?;
@@ -150,12 +162,14 @@ fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], 
         story.say(&format!("The figures include up to {largest} MiB of program code."));
         [0; HUBS]
     };
+
     let peak = |(n, code)| Some(figures::peak_mib(network.pid(n)?)?.saturating_sub(code));
     let peaks: Option<Vec<u64>> = uncounted.into_iter().enumerate().map(peak).collect();
     let peaks = peaks.context("cannot read the hub's memory usage")?;
-    let told: Vec<String> =
+
+    let summaries: Vec<String> =
         network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
-    story.say(&format!("Most resident memory since the start: {}.", told.join(", ")));
+    story.say(&format!("Most resident memory since the start: {}.", summaries.join(", ")));
     ensure!(peaks.iter().all(|peak| *peak < RESIDENT_MIB_MAX), "a hub needed {RESIDENT_MIB_MAX} MiB or more");
     Ok(())
 }

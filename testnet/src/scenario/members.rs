@@ -27,35 +27,42 @@ const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
 /// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
+/// Runs four hubs that exchange duty contacts, with a coordinator and an auditor as members without a log.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?.for_all_programs();
     programs.clock = Some(clock.clone());
+
     let story = StepReporter::new();
     println!(
         "Members: {HUBS} hubs tell each other whom to call; a coordinator and an auditor take part without a log."
     );
+
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
+
     let office = TestPkiAdmin { programs: &programs, topology: &topology };
-    let mut tale = MembersScenario {
+    let mut scenario = MembersScenario {
         network: &mut network,
         topology: &topology,
         office,
         consortium: &founded.consortium,
         version: 1,
     };
-    story.step("Each hub publishes its duty contacts", || tale.state_all(&story))?;
-    story.step("New contacts destroy the old ones, also for a hub that was away", || tale.replace(&story))?;
-    story.step("A coordinator and an auditor join without a log", || tale.admit(&story))?;
-    story.step("A hub that is removed loses everybody's contacts", || tale.remove(&story))?;
-    story.step("No file contains contacts in plaintext", || tale.search_files(&story))?;
-    story.step("The auditor verifies a hub's decisions from another hub's bundle", || tale.audit(&story, &clock))?;
+
+    story.step("Each hub publishes its duty contacts", || scenario.state_all(&story))?;
+    story.step("New contacts destroy the old ones, also for a hub that was away", || scenario.replace(&story))?;
+    story.step("A coordinator and an auditor join without a log", || scenario.admit(&story))?;
+    story.step("A hub that is removed loses everybody's contacts", || scenario.remove(&story))?;
+    story.step("No file contains contacts in plaintext", || scenario.search_files(&story))?;
+    story
+        .step("The auditor verifies a hub's decisions from another hub's bundle", || scenario.audit(&story, &clock))?;
+
     network.stop_all()
 }
 
@@ -88,8 +95,9 @@ fn names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
     let answer = hub.run(&["--json", "contacts"], &[0])?;
     let contacts: Contacts =
         serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset contacts`")?;
-    let of = |hub: HubContacts| hub.contacts.into_iter().map(move |contact| (hub.country.clone(), contact.name));
-    Ok(contacts.hubs.into_iter().flat_map(of).collect())
+    let names_with_country =
+        |hub: HubContacts| hub.contacts.into_iter().map(move |contact| (hub.country.clone(), contact.name));
+    Ok(contacts.hubs.into_iter().flat_map(names_with_country).collect())
 }
 
 /// A name that occurs nowhere else.
@@ -169,13 +177,16 @@ impl MembersScenario<'_, '_> {
         self.topology.root.join(name)
     }
 
+    /// Adds a coordinator and an auditor to the roster, and checks that only the coordinator can get a copy of the
+    /// contacts.
     fn admit(&mut self, story: &StepReporter) -> Result<()> {
-        let mut files = Vec::new();
+        let mut roster_arguments = Vec::new();
         for (name, role) in [("office", "coordinator"), ("court", "auditor")] {
-            files.extend(self.request(name, role)?);
+            roster_arguments.extend(self.request(name, role)?);
         }
-        let arguments: Vec<&str> = files.iter().map(String::as_str).collect();
+        let arguments: Vec<&str> = roster_arguments.iter().map(String::as_str).collect();
         self.next(&arguments)?;
+
         let version = self.version;
         for n in 0..HUBS {
             self.network.wait(n, "the roster with both", CARD_DEADLINE, |hub| {
@@ -184,17 +195,22 @@ impl MembersScenario<'_, '_> {
                 Ok(String::from_utf8_lossy(&status.stdout).contains(&current).then_some(()))
             })?;
         }
+
+        // A hub writes a copy for the coordinator ("office"), but not for the auditor ("court").
         let copy = self.topology.root.join("contacts.copy");
         let hub = self.network.hub(2);
         run_program(hub.command(&["contacts", "copy", "--to", "office", "-o"]).arg(&copy), &[0])?;
         let refused = run_program(hub.command(&["contacts", "copy", "--to", "court", "-o"]).arg(&copy), &[1])?;
         let refusal = String::from_utf8_lossy(&refused.stderr).into_owned();
         ensure!(refusal.contains("may not read contacts"), "another refusal: {refusal}");
+
+        // The coordinator's own key opens the copy.
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "open"]).arg(&copy).arg("--member").arg(keyholder(&self.member("office")));
         let opened = run_program(self.office.with_chain(&mut open, version, self.consortium), &[0])?;
         let opened = String::from_utf8_lossy(&opened.stdout).into_owned();
         ensure!(opened.contains(&canary(&self.topology.hubs[0], 3)), "the coordinator reads {opened}");
+
         story.say(
             "Officers approved both like a hub. A hub copies the contacts for the coordinator, and refuses to do so for the auditor: \
              its role does not say so.",
@@ -208,13 +224,15 @@ impl MembersScenario<'_, '_> {
         std::fs::create_dir(&directory)?;
         let config = format!("role = \"{name}\"\n\n[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n");
         std::fs::write(keyholder(&directory), config)?;
+
         let mandate = directory.join("mandate.txt");
         let request = directory.join("request.cbor");
         std::fs::write(&mandate, format!("{name} takes part as {role}.\n"))?;
-        let mut ask = self.office.programs.command("cresset-pki");
-        ask.args(["associate", "request", "--role", role, "--jurisdiction", "EU", "--consortium", self.consortium]);
-        ask.arg("--member").arg(keyholder(&directory)).arg("--evidence").arg(&mandate).arg("--out").arg(&request);
-        run_program(&mut ask, &[0])?;
+        let mut command = self.office.programs.command("cresset-pki");
+        command.args(["associate", "request", "--role", role, "--jurisdiction", "EU", "--consortium", self.consortium]);
+        command.arg("--member").arg(keyholder(&directory)).arg("--evidence").arg(&mandate).arg("--out").arg(&request);
+        run_program(&mut command, &[0])?;
+
         let mut arguments = vec!["--request".to_owned(), request.display().to_string()];
         for (n, officer) in self.topology.officers.iter().take(QUORUM).enumerate() {
             let approval = directory.join(format!("approval-{n}.cbor"));
@@ -247,9 +265,12 @@ impl MembersScenario<'_, '_> {
         Ok(())
     }
 
+    /// Checks that the auditor can verify the first hub's decisions from a bundle that the second hub exports.
     fn audit(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
+
+        // A hub backs up the private openings of its log entries when a time slot ends.
         let size = self.network.hub(0).status()?.size;
         clock.skip_a_slot()?;
         self.network.wait(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
@@ -258,14 +279,17 @@ impl MembersScenario<'_, '_> {
         // The removed hub receives no more leaves, so it would never converge.
         self.network.stop(3)?;
         self.network.wait_until_equal()?;
-        let kept = self.topology.root.join("kept");
-        let opened = self.topology.root.join("opened");
-        self.network.hub(1).export(&kept)?;
+
+        // The auditor decrypts that backup from the peer's bundle.
+        let peer_bundle = self.topology.root.join("kept");
+        let opened_bundle = self.topology.root.join("opened");
+        self.network.hub(1).export(&peer_bundle)?;
         let mut open = self.office.programs.command("cresset-pki");
-        open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&kept);
-        open.arg("--member").arg(keyholder(&self.member("court"))).arg("--out").arg(&opened);
+        open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);
+        open.arg("--member").arg(keyholder(&self.member("court"))).arg("--out").arg(&opened_bundle);
         run_program(self.office.with_chain(&mut open, self.version, self.consortium), &[0])?;
-        let replay = audit::replay(self.office.programs, &[opened], self.consortium, None)?;
+
+        let replay = audit::replay(self.office.programs, &[opened_bundle], self.consortium, None)?;
         ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
         ensure!(replay.mentions(&uuid), "the audit knows nothing of the event");
         story.say(&format!(

@@ -56,44 +56,34 @@ const READERS: [(&str, &str, &[&str]); 5] = [
     ("desk@shop.example", "--kind constituent", &["clear", "green"]),
 ];
 
+/// Publishes events at Austria, and tests Luxembourg's national API with each real client that is installed.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("The national side: MISP's own client reads a hub.");
+
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
+
     let group = founded.group.context("the group was not founded")?;
     let events =
         story.step("Austria publishes events with mixed TLP levels", || publish(&network, directory, &group))?;
+
     let luxembourg = network.hub(LUXEMBOURG);
     match python(PYTHON) {
         Some(python) => {
             let client = PythonClientRunner { python, hub: luxembourg, directory };
-            story.step("PyMISP reads at Luxembourg's hub", || read(&story, &client, &events))?;
-            story.step("PyMISP publishes there, and reads at Austria's", || {
-                publish_with_misp(&story, &client, &network.hub(AUSTRIA))
-            })?;
-            story.step("A MISP server pulls", || pull(&story, &client))?;
-            story.step("PyMISP works on events, and a server pushes some", || {
-                writes::tell(&story, &client, &network.hub(AUSTRIA))
-            })?;
-            story.step("PyMISP reports sightings", || {
-                sightings::tell(&story, &client, &network.hub(AUSTRIA), &events.layered)
-            })?;
-            story.step("Events from many tools survive a round trip", || {
-                round_trip::compare(&story, &client, &network.hub(AUSTRIA))
-            })?;
-            story.step("PyMISP loads events with invalid fields", || {
-                odd_events::load(&story, &client, &network.hub(AUSTRIA))
-            })?;
+            run_pymisp_steps(&story, &client, &network.hub(AUSTRIA), &events)?;
         }
         None => skipped("PyMISP from PyPI", "pymisp")?,
     }
+
+    // The remaining clients are optional, so their absence does not count as a skipped check.
     if let Some(python) = python(INTELMQ) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
         story.step("IntelMQ collects events", || intelmq::collect(&story, &client, &events))?;
@@ -110,9 +100,26 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
             described::call(&story, &python, &luxembourg, directory)
         })?;
     }
+
     network.stop_all()
 }
 
+fn run_pymisp_steps(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    austria: &Hub<'_>,
+    events: &Events,
+) -> Result<()> {
+    story.step("PyMISP reads at Luxembourg's hub", || read(story, client, events))?;
+    story.step("PyMISP publishes there, and reads at Austria's", || publish_with_misp(story, client, austria))?;
+    story.step("A MISP server pulls", || pull(story, client))?;
+    story.step("PyMISP works on events, and a server pushes some", || writes::tell(story, client, austria))?;
+    story.step("PyMISP reports sightings", || sightings::tell(story, client, austria, &events.layered))?;
+    story.step("Events from many tools survive a round trip", || round_trip::compare(story, client, austria))?;
+    story.step("PyMISP loads events with invalid fields", || odd_events::load(story, client, austria))
+}
+
+/// Publishes the events that the clients will read, and waits until Luxembourg has them all.
 fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Events> {
     let austria = network.hub(AUSTRIA);
     let events = Events { layered: fixture::uuid_of("layers"), secret: fixture::uuid_of("secret") };
@@ -124,6 +131,7 @@ fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Event
         std::fs::write(&file, serde_json::to_vec_pretty(&document)?)?;
         austria.publish(&file, &["--to", "LU", "--group", GROUP.name])?;
     }
+
     let luxembourg = network.hub(LUXEMBOURG);
     let last = fixture::small(&format!("national {}", SMALL_EVENTS - 1)).0;
     for uuid in [&events.layered, &events.secret, &last] {
@@ -149,28 +157,29 @@ fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) 
         "small": SMALL_EVENTS,
         "values": fixture::LAYERS.map(fixture::layer_value),
     });
-    let done: ReadScriptOutput = client.run(READS, plan)?;
-    ensure!(done.accounts == READERS.len(), "only {} accounts read", done.accounts);
-    let ReadScriptOutput { accounts, checks } = done;
+
+    let output: ReadScriptOutput = client.run(READS, plan)?;
+    ensure!(output.accounts == READERS.len(), "only {} accounts read", output.accounts);
+    let ReadScriptOutput { accounts, checks } = output;
     story.say(&format!("{accounts} accounts, {checks} checks: each saw its layers and no trace of others."));
     Ok(())
 }
 
-fn publish_with_misp(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
-    let writes = add_account(&client.hub, "duty@hub.example", "--kind person --publishes")?;
-    let reads = add_account(&client.hub, "intern@hub.example", "--kind person")?;
-    let there = add_account(elsewhere, "duty@other.example", "--kind person")?;
-    let (url, ca) = national_side(elsewhere);
-    let done: PublishScriptOutput = client.run(
+fn publish_with_misp(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
+    let writer = add_account(&client.hub, "duty@hub.example", "--kind person --publishes")?;
+    let reader = add_account(&client.hub, "intern@hub.example", "--kind person")?;
+    let remote_reader = add_account(other_hub, "duty@other.example", "--kind person")?;
+    let (url, ca) = national_side(other_hub);
+    let output: PublishScriptOutput = client.run(
         PUBLISHES,
         json!({
-            "key": writes.key,
+            "key": writer.key,
             "organisation": ORGANISATION,
-            "reading_key": reads.key,
-            "reader": { "url": url, "ca": ca, "key": there.key, "country": elsewhere.site.country },
+            "reading_key": reader.key,
+            "reader": { "url": url, "ca": ca, "key": remote_reader.key, "country": other_hub.site.country },
         }),
     )?;
-    story.say(&format!("{:.1} s from one analyst's script to the other's.", done.seconds));
+    story.say(&format!("{:.1} s from one analyst's script to the other's.", output.seconds));
     Ok(())
 }
 
@@ -186,16 +195,18 @@ fn pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
     let Ok(text) = std::fs::read_to_string(&transcript) else {
         return skipped("the recorded transcripts", "data");
     };
+
     let event =
         text.lines().find_map(|line| line.strip_prefix("   resp ").filter(|body| body.starts_with("{\"Event\"")));
     let file = client.directory.join("recorded.json");
     std::fs::write(&file, event.context("the transcript has no event")?)?;
     client.hub.publish(&file, &[])?;
+
     let added = add_account(&client.hub, "pull@hub.example", "--kind organisation")?;
-    let done: ReplayScriptOutput = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
+    let output: ReplayScriptOutput = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
     story.say(&format!(
         "Replayed {} calls of a real MISP 2.5: all responses have the expected structure.",
-        done.repeated
+        output.repeated
     ));
     Ok(())
 }

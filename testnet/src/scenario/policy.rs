@@ -47,33 +47,39 @@ const WIDENING: &str = r#"@id("everything-to-all")
 permit (principal, action == Action::"release", resource);
 "#;
 
+/// Changes the consortium's policy and a national one while four hubs run, and checks who receives each event.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("Policy: officers and a hub change what may leave, while the hubs run.");
+
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
-    let mut tale = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
-    story.step("The consortium agrees on a policy", || tale.agree(&story, &founded.consortium))?;
-    story.step("Austria adopts a national policy, and takes it back", || tale.adopt(&story))?;
+
+    let mut scenario = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
+    story.step("The consortium agrees on a policy", || scenario.agree(&story, &founded.consortium))?;
+    story.step("Austria adopts a national policy, and takes it back", || scenario.adopt(&story))?;
+
     story.step("The audit", || {
         let bundle = directory.join("bundle-at");
-        tale.network.wait_until_equal()?;
-        tale.network.hub(AUSTRIA).export(&bundle)?;
+        scenario.network.wait_until_equal()?;
+        scenario.network.hub(AUSTRIA).export(&bundle)?;
         let replay = audit::replay(&programs, &[bundle], &founded.consortium, None)?;
         ensure!(replay.code < FAULT_MIN && replay.findings().is_empty(), "{}:{}", replay.verdict, replay.findings());
         story.say(&format!("{}: every decision comes out as logged, under the policy of its time.", replay.verdict));
         Ok(())
     })?;
-    let mut tale =
+
+    let mut scenario =
         PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
-    story
-        .step("Austria's database and journal are restored from before its national policy", || tale.restore(&story))?;
+    story.step("Austria's database and journal are restored from before its national policy", || {
+        scenario.restore(&story)
+    })?;
     network.stop_all()
 }
 
@@ -85,13 +91,18 @@ struct PolicyScenario<'t, 'a> {
 }
 
 impl PolicyScenario<'_, '_> {
+    /// Puts a policy that excludes Estonia into the roster, and checks that Austria releases nothing until it has
+    /// that policy.
     fn agree(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
         ensure!(self.recipients()? == ["EE", "FR", "LU"], "before any agreement a GREEN event goes to everybody");
+
+        // The officers bundle the policy, and sign a roster that names the bundle.
         let policies = self.write("agreement.cedar", AGREED)?;
         let bundle = self.topology.root.join("agreement.cbor");
         let mut make = self.programs.command("cresset-pki");
         make.args(["policy", "bundle", "--version", "1"]).arg(&policies).arg("--out").arg(&bundle);
         run_program(&mut make, &[0])?;
+
         let office = TestPkiAdmin { programs: self.programs, topology: self.topology };
         let body = self.topology.root.join("roster-2.body.cbor");
         let mut next = self.programs.command("cresset-pki");
@@ -99,10 +110,12 @@ impl PolicyScenario<'_, '_> {
         run_program(office.with_chain(&mut next, 1, consortium), &[0])?;
         office.sign_and_assemble(&body, 2, consortium)?;
 
+        // Austria gets the roster, but not the bundle.
         self.network.hub(AUSTRIA).import_roster(&roster_file(self.topology, 2))?;
         let (_, file) = self.event()?;
         let outcome = self.network.hub(AUSTRIA).try_publish(&file, &[])?;
         ensure!(matches!(outcome, PublishOutcome::Refused), "something was released without the agreed policy");
+
         // The others fetch it from whoever has it.
         self.network.hub(LUXEMBOURG).import_roster(&bundle)?;
         self.wait_for(&["FR", "LU"])?;
@@ -117,11 +130,14 @@ impl PolicyScenario<'_, '_> {
         let widening = self.write("widening.cedar", WIDENING)?;
         self.order("adopt", Some(&national), &[0])?;
         ensure!(self.recipients()? == ["FR"], "the national policy is not in force at once");
+
         self.order("adopt", Some(&widening), &[1])?;
         ensure!(self.recipients()? == ["FR"], "a policy that was refused changed something");
+
         self.network.stop(AUSTRIA)?;
         self.network.restart(AUSTRIA)?;
         self.wait_for(&["FR"])?;
+
         // A policy change is logged, so it must wait for the start-up check.
         self.network.wait_until_connected()?;
         self.order("rollback", None, &[0])?;
@@ -130,52 +146,42 @@ impl PolicyScenario<'_, '_> {
         Ok(())
     }
 
+    /// Restores Austria to a state from before its national policy, and checks that nothing leaves against that
+    /// policy.
     fn restore(&mut self, story: &StepReporter) -> Result<()> {
-        let database = self.topology.hubs[AUSTRIA].data().join("db");
-        let yesterday = self.topology.root.join("yesterday");
-        // A current journal would bring the policy back, as the scenario `restrictions` shows.
-        let journal = self.topology.hubs[AUSTRIA].data().join("fence/journal");
-        let old_journal = self.topology.root.join("old-journal");
-        self.network.stop(AUSTRIA)?;
-        disk::copy(&database, &yesterday)?;
-        disk::copy(&journal, &old_journal)?;
-        self.network.restart(AUSTRIA)?;
-        self.network.wait_until_connected()?;
-        let national = self.write("national-2.cedar", NATIONAL)?;
-        self.order("adopt", Some(&national), &[0])?;
-        ensure!(self.recipients()? == ["FR"], "the national policy is not in force");
-        self.network.wait_until_equal()?;
+        let national = self.adopt_policy_and_lose_it()?;
 
-        self.network.kill(AUSTRIA)?;
-        disk::restore(&yesterday, &database)?;
-        disk::restore(&old_journal, &journal)?;
-        self.network.restart(AUSTRIA)?;
         // A publish accepted before the log is recovered is first evaluated under the old policy.
         let (early, file) = self.event()?;
-        let taken = matches!(
+        let was_accepted = matches!(
             self.network.hub(AUSTRIA).try_publish(&file, &["--lane", "urgent"])?,
             PublishOutcome::Acknowledged(_)
         );
+
+        // The recovered log names the lost policy, so from then on the hub must refuse.
         let (late, file) = self.event()?;
         self.network.wait(AUSTRIA, "a refusal for lack of the national policy", DEADLINE, |hub| {
             let outcome = hub.try_publish(&file, &["--lane", "urgent"])?;
             Ok(matches!(outcome, PublishOutcome::Refused).then_some(()))
         })?;
+
         self.network.wait_until_connected()?;
         self.order("adopt", Some(&national), &[0])?;
         self.wait_for(&["FR"])?;
-        if taken {
+        if was_accepted {
             self.network.wait(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.show(&early)?.map(drop)))?;
         }
+
         self.network.wait_until_equal()?;
-        for held in [early, late] {
-            let there = self.network.hub(LUXEMBOURG).show(&held)?;
-            ensure!(there.is_none(), "Luxembourg has what the national policy holds");
+        for uuid in [early, late] {
+            let copy = self.network.hub(LUXEMBOURG).show(&uuid)?;
+            ensure!(copy.is_none(), "Luxembourg has what the national policy holds");
         }
+
         story.say(
             "The recovered log names a policy whose text is lost, so nothing is released until it is adopted again.",
         );
-        story.say(if taken {
+        story.say(if was_accepted {
             "The event accepted during recovery was evaluated again, and Luxembourg did not receive it."
         } else {
             "No event was accepted during recovery."
@@ -183,10 +189,37 @@ impl PolicyScenario<'_, '_> {
         Ok(())
     }
 
-    fn order(&self, order: &str, policies: Option<&Path>, accepted: &[i32]) -> Result<()> {
-        let mut command = self.network.hub(AUSTRIA).command(&["policy", order, "--reason", "exercise"]);
+    /// Adopts a national policy at Austria, then restores its database and journal from before that. Returns the policy's file.
+    fn adopt_policy_and_lose_it(&mut self) -> Result<PathBuf> {
+        let database = self.topology.hubs[AUSTRIA].data().join("db");
+        let old_database = self.topology.root.join("yesterday");
+        // A current journal would bring the policy back, as the scenario `restrictions` shows.
+        let journal = self.topology.hubs[AUSTRIA].data().join("fence/journal");
+        let old_journal = self.topology.root.join("old-journal");
+
+        self.network.stop(AUSTRIA)?;
+        disk::copy(&database, &old_database)?;
+        disk::copy(&journal, &old_journal)?;
+        self.network.restart(AUSTRIA)?;
+        self.network.wait_until_connected()?;
+
+        // The peers must have the log entry of the adoption, because Austria will recover it from them.
+        let national = self.write("national-2.cedar", NATIONAL)?;
+        self.order("adopt", Some(&national), &[0])?;
+        ensure!(self.recipients()? == ["FR"], "the national policy is not in force");
+        self.network.wait_until_equal()?;
+
+        self.network.kill(AUSTRIA)?;
+        disk::restore(&old_database, &database)?;
+        disk::restore(&old_journal, &journal)?;
+        self.network.restart(AUSTRIA)?;
+        Ok(national)
+    }
+
+    fn order(&self, subcommand: &str, policies: Option<&Path>, exit_codes: &[i32]) -> Result<()> {
+        let mut command = self.network.hub(AUSTRIA).command(&["policy", subcommand, "--reason", "exercise"]);
         command.args(policies);
-        run_program(&mut command, accepted).map(drop)
+        run_program(&mut command, exit_codes).map(drop)
     }
 
     /// Countries that get the next event.

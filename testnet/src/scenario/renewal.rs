@@ -51,6 +51,8 @@ const TLS_KEY_DESTROYED: &str = "the former TLS key is destroyed";
 const IN_USE: &str = "the certificate is in use";
 const NEW_CERTIFICATE: &str = "the issuing desk gave a new certificate";
 
+/// Changes Austria's keys, token and certificates while clients publish, and checks that nothing is refused or
+/// lost.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -58,8 +60,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     programs.clock = Some(clock.clone());
     let story = StepReporter::new();
     println!("New keys: Austria's hub changes every key that it has, while it publishes.");
+
     let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut office = RenewalScenario::open(&programs, &topology, &founded)?;
+    let mut scenario = RenewalScenario::open(&programs, &topology, &founded)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
@@ -67,34 +70,21 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     })?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
 
-    let mut heard = story.step("Austria publishes, and its keys change", || {
-        let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "renewal", Box::new(|| 0));
-        more_objects(&clients)?;
-        for (keys, sign) in CHANGES {
-            let began = Instant::now();
-            office.change(&mut network, keys, sign)?;
-            more_objects(&clients)?;
-            story.say(&format!(
-                "{keys}: {:.0} s from the request to the end of the change.",
-                began.elapsed().as_secs_f64()
-            ));
-        }
-        office.drop_old_tls_key(&mut network, 2)?;
-        more_objects(&clients)?;
-        undisturbed(&story, clients.end(runtime.handle())?)
-    })?;
-    heard.add(
-        story
-            .step("Austria moves to another token", || office.move_to_another_token(&story, &mut network, &runtime))?,
-    );
-    let away = story.step("The issuing CA is away for 8 days, and certificates are due", || {
+    let mut observations = story
+        .step("Austria publishes, and its keys change", || scenario.rotate_all_keys(&story, &mut network, &runtime))?;
+    let during_move = story
+        .step("Austria moves to another token", || scenario.move_to_another_token(&story, &mut network, &runtime))?;
+    observations.add(during_move);
+
+    let during_outage = story.step("The issuing CA is away for 8 days, and certificates are due", || {
         let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "away", Box::new(|| 0));
-        office.be_away(&mut network, &clock, &clients)?;
+        scenario.be_away(&mut network, &clock, &clients)?;
         undisturbed(&story, clients.end(runtime.handle())?)
     })?;
-    heard.add(away);
-    story.step("Nothing is lost", || check(&story, &mut network, &heard))?;
-    story.step("A certificate is revoked, and a roster overrules that", || office.revoke(&mut network))?;
+    observations.add(during_outage);
+
+    story.step("Nothing is lost", || check(&story, &mut network, &observations))?;
+    story.step("A certificate is revoked, and a roster overrules that", || scenario.revoke(&mut network))?;
     story.step("The audit", || replay(&story, &programs, directory, &founded, &mut network))?;
     network.stop_all()
 }
@@ -124,12 +114,35 @@ impl<'a> RenewalScenario<'a> {
         Ok(())
     }
 
-    fn change(&mut self, network: &mut Network<'_>, keys: &str, sign: &str) -> Result<()> {
+    /// Rotates each kind of key in turn while clients publish, and returns what the clients saw.
+    fn rotate_all_keys(
+        &mut self,
+        story: &StepReporter,
+        network: &mut Network<'_>,
+        runtime: &tokio::runtime::Runtime,
+    ) -> Result<ClientObservations> {
+        let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "renewal", Box::new(|| 0));
+        more_objects(&clients)?;
+
+        for (keys, end_message) in CHANGES {
+            let began = Instant::now();
+            self.change(network, keys, end_message)?;
+            more_objects(&clients)?;
+            let seconds = began.elapsed().as_secs_f64();
+            story.say(&format!("{keys}: {seconds:.0} s from the request to the end of the change."));
+        }
+
+        self.drop_old_tls_key(network, 2)?;
+        more_objects(&clients)?;
+        undisturbed(story, clients.end(runtime.handle())?)
+    }
+
+    fn change(&mut self, network: &mut Network<'_>, keys: &str, end_message: &str) -> Result<()> {
         let request = self.topology.hubs[AUSTRIA].directory.join(format!("{keys}.renewal.cbor"));
-        let before = said(&network.hub(AUSTRIA), sign)?;
+        let before = said(&network.hub(AUSTRIA), end_message)?;
         network.hub(AUSTRIA).renew(keys, &request)?;
         self.list(network, &request)?;
-        wait_for_words(network, AUSTRIA, sign, before + 1)
+        wait_for_words(network, AUSTRIA, end_message, before + 1)
     }
 
     /// Retires the old TLS key with a request that lists only the new one, once the new certificate is in use.
@@ -149,10 +162,12 @@ impl<'a> RenewalScenario<'a> {
         let luxembourg = &topology.hubs[LUXEMBOURG].domain;
         let list = founding::revoke(programs, topology, self.consortium, self.version, luxembourg)?;
         network.hub(AUSTRIA).import_revocations(&list)?;
+
         let wait = |network: &mut Network<'_>, what: &str, peers: usize| {
             network.wait(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.status()?.peers == peers).then_some(())))
         };
         wait(network, "Luxembourg to be refused", HUBS - 2)?;
+
         self.version += 1;
         let chain = founding::extend_roster(programs, topology, self.consortium, self.version)?;
         network.hub(AUSTRIA).import_roster(&chain)?;
@@ -172,18 +187,21 @@ impl<'a> RenewalScenario<'a> {
         let known: Vec<usize> = network.hubs().map(|hub| said(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
         clock.set_ahead(AWAY_FROM)?;
         more_objects(clients)?;
+
         self.desk.take().context("the issuing service is not running")?.stop()?;
         for day in 1..=AWAY_DAYS {
             clock.set_ahead(AWAY_FROM + day)?;
             more_objects(clients)?;
             network.wait_until_connected()?;
         }
+
         for (n, known) in known.iter().enumerate() {
             ensure!(
                 said(&network.hub(n), NEW_CERTIFICATE)? == *known,
                 "a certificate was issued while the issuing service was stopped"
             );
         }
+
         self.open_desk()?;
         (0..HUBS).try_for_each(|n| wait_for_words(network, n, NEW_CERTIFICATE, known[n] + 1))?;
         more_objects(clients)
@@ -195,13 +213,13 @@ fn name_desk(site: &HubSite, port: u16) -> Result<()> {
     Ok(write!(config, "\n[certificate]\ndesk = \"127.0.0.1:{port}\"\n")?)
 }
 
-fn wait_for_words(network: &mut Network<'_>, n: usize, words: &str, times: usize) -> Result<()> {
-    network.wait(n, &format!("`{words}`"), CHANGE_DEADLINE, |hub| Ok((said(&hub, words)? >= times).then_some(())))
+fn wait_for_words(network: &mut Network<'_>, n: usize, message: &str, times: usize) -> Result<()> {
+    network.wait(n, &format!("`{message}`"), CHANGE_DEADLINE, |hub| Ok((said(&hub, message)? >= times).then_some(())))
 }
 
-/// Counts the occurrences of `words` in a hub's service log.
-fn said(hub: &Hub<'_>, words: &str) -> Result<usize> {
-    Ok(std::fs::read_to_string(hub.site.log())?.matches(words).count())
+/// Counts the occurrences of `message` in a hub's service log.
+fn said(hub: &Hub<'_>, message: &str) -> Result<usize> {
+    Ok(std::fs::read_to_string(hub.site.log())?.matches(message).count())
 }
 
 fn more_objects(clients: &Clients) -> Result<()> {
@@ -215,28 +233,37 @@ fn more_objects(clients: &Clients) -> Result<()> {
     })
 }
 
-fn undisturbed(story: &StepReporter, heard: ClientObservations) -> Result<ClientObservations> {
-    story.say(&format!("Meanwhile {} objects were acknowledged and {} refused.", heard.promises.len(), heard.refused));
-    ensure!(heard.refused == 0 && heard.unanswered == 0, "publishing was interrupted: {:?}", heard.refusal);
-    Ok(heard)
+fn undisturbed(story: &StepReporter, observations: ClientObservations) -> Result<ClientObservations> {
+    story.say(&format!(
+        "Meanwhile {} objects were acknowledged and {} refused.",
+        observations.promises.len(),
+        observations.refused
+    ));
+    ensure!(
+        observations.refused == 0 && observations.unanswered == 0,
+        "publishing was interrupted: {:?}",
+        observations.refusal
+    );
+    Ok(observations)
 }
 
 /// Checks that every hub has every acknowledged leaf.
-pub(super) fn check(story: &StepReporter, network: &mut Network<'_>, heard: &ClientObservations) -> Result<()> {
+pub(super) fn check(story: &StepReporter, network: &mut Network<'_>, observations: &ClientObservations) -> Result<()> {
     network.wait_until_equal()?;
     for hub in network.hubs() {
         let held: BTreeSet<String> = hub.leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
-        for promise in &heard.promises {
+        for promise in &observations.promises {
             let hashes = promise.leaves.iter().filter_map(|leaf| leaf.hash.as_ref());
             let lost = hashes.filter(|hash| !held.contains(*hash)).count();
             ensure!(lost == 0, "{} lacks {lost} leaves of an acknowledged object", hub.site.name);
         }
         // From before, during and after the changes.
-        for promise in heard.promises.iter().step_by(heard.promises.len() / SEARCHES + 1) {
+        for promise in observations.promises.iter().step_by(observations.promises.len() / SEARCHES + 1) {
             ensure!(hub.search(&promise.value)? > 0, "{} does not find an acknowledged object", hub.site.name);
         }
     }
-    story.say(&format!("Every leaf of all {} objects is in all {HUBS} copies of the log.", heard.promises.len()));
+    story
+        .say(&format!("Every leaf of all {} objects is in all {HUBS} copies of the log.", observations.promises.len()));
     Ok(())
 }
 
@@ -255,6 +282,7 @@ pub(super) fn replay(
         hub.export(&bundle)?;
         bundles.push(bundle);
     }
+
     let replay = audit::replay(programs, &bundles, &founded.consortium, None)?;
     ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
     story.say(&format!("{}: every signature verifies under the keys of its time.", replay.verdict));

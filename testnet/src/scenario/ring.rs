@@ -29,11 +29,14 @@ const QUIET_ROUNDS: usize = 5;
 /// The call and status that an idle polling round produces.
 const UNCHANGED: &str = "/events/index 304";
 
+/// Connects five hubs to a MISP server each, links the servers in a ring, and checks that everything arrives
+/// exactly once.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("A ring: five hubs with a MISP each, and the MISPs linked among themselves.");
+
     founding::found(&story, &programs, &topology, None)?;
     let countries: Vec<String> = topology.hubs.iter().map(|site| site.country.clone()).collect();
     let servers = story.step("Start the MISP servers", || {
@@ -46,58 +49,25 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         network.wait_until_connected()?;
         Ok(network)
     })?;
+
     story.step("One event crosses from MISP to MISP through the hubs alone", || {
         let (uuid, event) = event("AT", "first");
         servers.all[0].publish(event)?;
         network.hub(0).run(&["misp", "test", "national"], &[0])?;
         servers.all.iter().try_for_each(|misp| arrives(misp, &uuid))
     })?;
-    story.step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || {
-        let (uuid, mut event) = event("AT", "first");
-        let first = event["Event"]["Attribute"][0].take();
-        let second = json!({ "uuid": fixture::uuid_of("second of first"), "value": "second.example.org" });
-        let second = merge(first.clone(), second);
-        let next = |time: &str, attributes: [&Value; 2]| {
-            event["Event"]["timestamp"] = json!(time);
-            event["Event"]["Attribute"] = json!(attributes);
-            servers.all[0].publish(event.clone())
-        };
-        take_back(&servers, &uuid, [&first, &second], next)
-    })?;
+    story
+        .step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || check_attributes_disappear(&servers))?;
+
+    // From here on an event can take two ways, through the hubs and round the ring, so it could loop.
     story.step("Link the MISPs in a ring, and publish everywhere", || {
-        servers.link_in_a_ring()?;
-        publish_everywhere(&countries, &servers)?;
-        everything_arrives(&countries, &servers)?;
-        // The neighbours' links are faster than the hubs.
-        let all = (HUBS * EVENTS + 1) as u64;
-        let has_all = |hub: Hub<'_>| {
-            eventually(&format!("{all} events at the hub of {}", hub.site.name), ARRIVAL_DEADLINE, || {
-                Ok((hub.status()?.objects >= all).then_some(()))
-            })
-        };
-        network.hubs().try_for_each(has_all)
+        check_ring_delivery(&countries, &network, &servers)
     })?;
-    story.step("A next version replaces the one before everywhere", || {
-        let (uuid, mut event) = event("LU", "0");
-        event["Event"]["timestamp"] = json!("1790009999");
-        servers.all[1].publish(event)?;
-        for misp in &servers.all {
-            eventually("the next version", ARRIVAL_DEADLINE, || {
-                Ok(misp.event(&uuid).filter(|event| event["timestamp"] == "1790009999").map(drop))
-            })?;
-        }
-        Ok(())
-    })?;
+    story.step("A next version replaces the one before everywhere", || check_next_version(&servers))?;
     let addressed = story.step("Austria sends an event under TLP:AMBER+STRICT to Luxembourg alone", || {
-        let (uuid, mut event) = secret("AT to LU");
-        event["Event"]["distribution"] = json!("3");
-        let file = directory.join("addressed.json");
-        std::fs::write(&file, event.to_string())?;
-        network.hub(0).publish(&file, &["--to", "LU"])?;
-        arrives(&servers.all[0], &uuid)?;
-        arrives(&servers.all[1], &uuid)?;
-        Ok(uuid)
+        send_addressed_event(&network, &servers, directory)
     })?;
+
     story.step("Silence", || silence(&story, &network, &servers))?;
     story.step("Austria's hub restarts without sending anything twice", || {
         network.stop(0)?;
@@ -105,70 +75,136 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         network.wait_until_connected()?;
         silence(&story, &network, &servers)
     })?;
+
     story.step("Events restricted to one organisation stayed there", || {
-        let holders = servers.all.iter().map(|misp| misp.event(&addressed).is_some());
-        ensure!(holders.eq([true, true, false, false, false]), "an addressed event is somewhere else");
-        for (country, misp) in countries.iter().zip(&servers.all) {
-            let secrets = countries.iter().filter(|other| misp.event(&secret(other).0).is_some());
-            ensure!(secrets.eq([country]), "TLP:AMBER+STRICT left its country, or is lost in {country}");
-        }
-        Ok(())
+        check_restricted_events(&countries, &servers, &addressed)
     })?;
-    story.step("A sighting from Luxembourg arrives everywhere once", || {
-        let (uuid, event) = event("AT", "0");
-        let sighting = json!({
-            "uuid": fixture::uuid_of("sighting"), "attribute_uuid": event["Event"]["Attribute"][0]["uuid"], "date_sighting": "1790000500",
-            "type": "0", "source": "sensor",
-        });
-        servers.all[1].see(&uuid, sighting)?;
-        for misp in &servers.all {
-            eventually(&format!("the sighting at {}", misp.url), ARRIVAL_DEADLINE, || {
-                Ok((!misp.sightings(&uuid).is_empty()).then_some(()))
-            })?;
-        }
-        quiet(&network, &servers)?;
-        ensure!(servers.all.iter().all(|misp| misp.sightings(&uuid).len() == 1), "a MISP has the sighting twice");
-        let named = servers.all[0].sightings(&uuid)[0]["Organisation"]["name"].clone();
-        ensure!(named != "CERT-AT", "Austria's MISP booked a foreign sighting as its own");
-        Ok(())
-    })?;
+    story.step("A sighting from Luxembourg arrives everywhere once", || check_sighting(&network, &servers))?;
     story.step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
         clients::push_and_pull(directory, &network.hub(0), &network.hub(1))
     })?;
+
     network.stop_all()
 }
 
 /// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
-fn take_back(
-    servers: &MockMispServers,
-    uuid: &str,
-    [first, second]: [&Value; 2],
-    mut next: impl FnMut(&str, [&Value; 2]) -> Result<()>,
-) -> Result<()> {
-    let others = &servers.all[1..];
-    let gone = |attribute: &Value, value: &Value| {
-        let is_gone = |misp: &MockMispServer| {
-            let event = misp.event(uuid)?;
-            let held = event["Attribute"].as_array()?.iter().find(|held| held["uuid"] == attribute["uuid"])?;
-            let says_it = event.to_string().contains(value.as_str()?);
-            (held["deleted"] == true && !says_it).then_some(())
-        };
-        others.iter().try_for_each(|misp| {
-            eventually(&format!("{value} gone from {}", misp.url), ARRIVAL_DEADLINE, || Ok(is_gone(misp)))
-        })
+fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
+    let (uuid, mut event) = event("AT", "first");
+    let first = event["Event"]["Attribute"][0].take();
+    let fields = json!({ "uuid": fixture::uuid_of("second of first"), "value": "second.example.org" });
+    let second = merge(first.clone(), fields);
+    let mut publish_version = |time: &str, attributes: [&Value; 2]| {
+        event["Event"]["timestamp"] = json!(time);
+        event["Event"]["Attribute"] = json!(attributes);
+        servers.all[0].publish(event.clone())
     };
-    next("1790000100", [first, second])?;
-    for misp in others {
+
+    // The second attribute must be everywhere before its removal can prove anything.
+    publish_version("1790000100", [&first, &second])?;
+    for misp in &servers.all[1..] {
         eventually("the second attribute", ARRIVAL_DEADLINE, || {
-            Ok(misp.event(uuid).filter(|event| event.to_string().contains("second.example.org")).map(drop))
+            Ok(misp.event(&uuid).filter(|event| event.to_string().contains("second.example.org")).map(drop))
         })?;
     }
+
     let red = merge(second.clone(), json!({ "Tag": [{ "name": "tlp:red" }] }));
-    next("1790000200", [first, &red])?;
-    gone(second, &second["value"])?;
+    publish_version("1790000200", [&first, &red])?;
+    wait_for_deletion(servers, &uuid, &second)?;
+
     let deleted = merge(first.clone(), json!({ "deleted": true, "timestamp": "1790000300" }));
-    next("1790000300", [&deleted, &red])?;
-    gone(first, &first["value"])
+    publish_version("1790000300", [&deleted, &red])?;
+    wait_for_deletion(servers, &uuid, &first)
+}
+
+/// Waits until all servers but the first mark `attribute` as deleted, and have its value nowhere in the event.
+fn wait_for_deletion(servers: &MockMispServers, uuid: &str, attribute: &Value) -> Result<()> {
+    let value = &attribute["value"];
+    let find_deletion = |misp: &MockMispServer| {
+        let event = misp.event(uuid)?;
+        let copy = event["Attribute"].as_array()?.iter().find(|copy| copy["uuid"] == attribute["uuid"])?;
+        let has_value = event.to_string().contains(value.as_str()?);
+        (copy["deleted"] == true && !has_value).then_some(())
+    };
+
+    for misp in &servers.all[1..] {
+        eventually(&format!("{value} gone from {}", misp.url), ARRIVAL_DEADLINE, || Ok(find_deletion(misp)))?;
+    }
+    Ok(())
+}
+
+/// Links the servers, publishes at each, and waits until every server and hub has every event.
+fn check_ring_delivery(countries: &[String], network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+    servers.link_in_a_ring()?;
+    publish_everywhere(countries, servers)?;
+    everything_arrives(countries, servers)?;
+
+    // The neighbours' links are faster than the hubs.
+    let total = (HUBS * EVENTS + 1) as u64;
+    for hub in network.hubs() {
+        eventually(&format!("{total} events at the hub of {}", hub.site.name), ARRIVAL_DEADLINE, || {
+            Ok((hub.status()?.objects >= total).then_some(()))
+        })?;
+    }
+    Ok(())
+}
+
+fn check_next_version(servers: &MockMispServers) -> Result<()> {
+    let (uuid, mut event) = event("LU", "0");
+    event["Event"]["timestamp"] = json!("1790009999");
+    servers.all[1].publish(event)?;
+
+    for misp in &servers.all {
+        eventually("the next version", ARRIVAL_DEADLINE, || {
+            Ok(misp.event(&uuid).filter(|event| event["timestamp"] == "1790009999").map(drop))
+        })?;
+    }
+    Ok(())
+}
+
+/// Sends an event from Austria to Luxembourg alone, waits for it at both servers, and returns its UUID.
+fn send_addressed_event(network: &Network<'_>, servers: &MockMispServers, directory: &Path) -> Result<String> {
+    let (uuid, mut event) = secret("AT to LU");
+    event["Event"]["distribution"] = json!("3");
+    let file = directory.join("addressed.json");
+    std::fs::write(&file, event.to_string())?;
+
+    network.hub(0).publish(&file, &["--to", "LU"])?;
+    arrives(&servers.all[0], &uuid)?;
+    arrives(&servers.all[1], &uuid)?;
+    Ok(uuid)
+}
+
+fn check_restricted_events(countries: &[String], servers: &MockMispServers, addressed: &str) -> Result<()> {
+    let holders = servers.all.iter().map(|misp| misp.event(addressed).is_some());
+    ensure!(holders.eq([true, true, false, false, false]), "an addressed event is somewhere else");
+
+    for (country, misp) in countries.iter().zip(&servers.all) {
+        let secrets = countries.iter().filter(|other| misp.event(&secret(other).0).is_some());
+        ensure!(secrets.eq([country]), "TLP:AMBER+STRICT left its country, or is lost in {country}");
+    }
+    Ok(())
+}
+
+fn check_sighting(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+    let (uuid, event) = event("AT", "0");
+    let sighting = json!({
+        "uuid": fixture::uuid_of("sighting"), "attribute_uuid": event["Event"]["Attribute"][0]["uuid"],
+        "date_sighting": "1790000500", "type": "0", "source": "sensor",
+    });
+    servers.all[1].see(&uuid, sighting)?;
+
+    for misp in &servers.all {
+        eventually(&format!("the sighting at {}", misp.url), ARRIVAL_DEADLINE, || {
+            Ok((!misp.sightings(&uuid).is_empty()).then_some(()))
+        })?;
+    }
+
+    // A duplicate could still be under way.
+    quiet(network, servers)?;
+    ensure!(servers.all.iter().all(|misp| misp.sightings(&uuid).len() == 1), "a MISP has the sighting twice");
+    let organisation = servers.all[0].sightings(&uuid)[0]["Organisation"]["name"].clone();
+    ensure!(organisation != "CERT-AT", "Austria's MISP booked a foreign sighting as its own");
+    Ok(())
 }
 
 /// An event under TLP:GREEN, with its UUID.
@@ -221,6 +257,7 @@ fn picture(network: &Network<'_>, servers: &MockMispServers) -> Result<RingTraff
         let calls = misp.calls().into_iter();
         calls.filter(|((caller, call), _)| !(is_poll(call) || *caller == "neighbour" && is_routine(call))).collect()
     });
+
     let published =
         |hub: Hub<'_>| Ok(hub.leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count());
     Ok(RingTrafficCounts {
@@ -233,11 +270,12 @@ fn picture(network: &Network<'_>, servers: &MockMispServers) -> Result<RingTraff
 /// Waits until several rounds of every hub change nothing.
 fn quiet(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     let rounds = || {
-        let of = |misp: &std::sync::Arc<MockMispServer>| {
+        let count_polls = |misp: &std::sync::Arc<MockMispServer>| {
             misp.calls().get(&("hub", UNCHANGED.to_owned())).copied().unwrap_or_default()
         };
-        servers.all.iter().map(of).collect::<Vec<_>>()
+        servers.all.iter().map(count_polls).collect::<Vec<_>>()
     };
+
     eventually("a time without changes", ARRIVAL_DEADLINE, || {
         let before = picture(network, servers)?;
         let began = rounds();
@@ -255,25 +293,27 @@ fn quiet(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
 /// Waits until the network is idle, then checks the event counts.
 fn silence(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     quiet(network, servers)?;
-    let all = HUBS * EVENTS + 1;
-    let found = picture(network, servers)?;
+
+    let total = HUBS * EVENTS + 1;
+    let counts = picture(network, servers)?;
     // The first hub published two extra events and three extra versions, the second one extra version.
     let expected = [EVENTS + 5, EVENTS + 1, EVENTS, EVENTS, EVENTS];
-    ensure!(found.published == expected, "hubs published {:?} versions, not {expected:?}", found.published);
+    ensure!(counts.published == expected, "hubs published {:?} versions, not {expected:?}", counts.published);
+
     for (n, misp) in servers.all.iter().enumerate() {
         // Its own secret, and the one that Austria and Luxembourg share.
-        let expected = all + 1 + usize::from(n < 2);
+        let expected = total + 1 + usize::from(n < 2);
         ensure!(misp.len() == expected, "{} events at {}, not {expected}", misp.len(), misp.url);
     }
-    let value = fixture::small(&format!("AT {}", 0)).1["Event"]["Attribute"][0]["value"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
+
+    let (_, sample) = event("AT", "0");
+    let value = sample["Event"]["Attribute"][0]["value"].as_str().unwrap_or_default();
     for hub in network.hubs() {
-        ensure!(hub.search(&value)? == 1, "{} has an event twice, or not at all", hub.site.name);
+        ensure!(hub.search(value)? == 1, "{} has an event twice, or not at all", hub.site.name);
     }
+
     story.say(&format!(
-        "{all} events at each of {HUBS} MISPs and hubs, each published by one hub, and {QUIET_ROUNDS} rounds of every hub without a change."
+        "{total} events at each of {HUBS} MISPs and hubs, each published by one hub, and {QUIET_ROUNDS} rounds of every hub without a change."
     ));
     Ok(())
 }

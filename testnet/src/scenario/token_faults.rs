@@ -15,7 +15,7 @@ use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
-use crate::torture::clients::Clients;
+use crate::torture::clients::{ClientObservations, Clients};
 
 /// Source of a PKCS#11 proxy module that injects the failures.
 const SHIM: &str = include_str!("../../shim/failing_token.c");
@@ -49,11 +49,14 @@ const FAULTS: [InjectedTokenFault; 7] = [
     InjectedTokenFault { word: "hang", title: "no call returns", lasts: Duration::from_secs(30) },
 ];
 
+/// Makes Austria's token fail in each way `rounds` times while clients publish, and checks that nothing is lost or
+/// invalid.
 pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("A token that fails in seven ways, in a hub that publishes.");
+
     let founded = founding::found(&story, &programs, &topology, None)?;
     let token = FailingToken::put_before(&topology.hubs[AUSTRIA], &programs)?;
     let mut network = story.step("Start the hubs", || {
@@ -61,40 +64,11 @@ pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
         network.wait_until_connected()?;
         Ok(network)
     })?;
-    let heard =
-        story.step(&format!("Austria publishes, and its token fails {} times", rounds * FAULTS.len()), || {
-            let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-            let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "faults", Box::new(|| 0));
-            clients.wait("the first objects", PATIENCE, |heard| heard.promises.len() >= OBJECTS_BESIDE)?;
-            let mut rows = vec![["fault", "lasted", "signs again after"].map(str::to_owned).to_vec()];
-            for fault in (0..rounds).flat_map(|_| &FAULTS) {
-                let recovery = token.suffer(fault, &mut network).with_context(|| format!("when {}", fault.title))?;
-                rows.push(vec![
-                    fault.title.to_owned(),
-                    format!("{} s", fault.lasts.as_secs()),
-                    format!("{:.1} s (target: {RECOVERY_TARGET_S} s)", recovery.as_secs_f64()),
-                ]);
-            }
-            let so_far = std::cell::Cell::new(0);
-            clients.wait("their count", PATIENCE, |heard| {
-                so_far.set(heard.promises.len());
-                true
-            })?;
-            clients.wait("objects after the last fault", PATIENCE, |heard| {
-                heard.promises.len() >= so_far.get() + OBJECTS_BESIDE
-            })?;
-            let heard = clients.end(runtime.handle())?;
-            story.table(&rows);
-            story.say(&format!(
-                "Meanwhile {} objects were acknowledged, {} refused, and {} calls stayed without an answer.",
-                heard.promises.len(),
-                heard.refused,
-                heard.unanswered
-            ));
-            ensure!(heard.refused == 0 && heard.unanswered == 0, "publishing was interrupted: {:?}", heard.refusal);
-            Ok(heard)
-        })?;
-    story.step("Nothing is lost", || renewal::check(&story, &mut network, &heard))?;
+
+    let title = format!("Austria publishes, and its token fails {} times", rounds * FAULTS.len());
+    let observations = story.step(&title, || publish_through_faults(&story, &mut network, &token, rounds))?;
+
+    story.step("Nothing is lost", || renewal::check(&story, &mut network, &observations))?;
     story.step("Nothing wrong has left the hub", || {
         for hub in network.hubs() {
             let log = std::fs::read_to_string(hub.site.log())?;
@@ -102,7 +76,59 @@ pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
         }
         renewal::replay(&story, &programs, directory, &founded, &mut network)
     })?;
+
     network.stop_all()
+}
+
+/// Injects each fault `rounds` times while clients publish, and checks that none of their calls is refused or unanswered.
+fn publish_through_faults(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    token: &FailingToken,
+    rounds: usize,
+) -> Result<ClientObservations> {
+    let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
+    let clients = Clients::start(runtime.handle(), network.hub(AUSTRIA).site, "faults", Box::new(|| 0));
+    clients.wait("the first objects", PATIENCE, |observations| observations.promises.len() >= OBJECTS_BESIDE)?;
+
+    let mut rows = vec![["fault", "lasted", "signs again after"].map(str::to_owned).to_vec()];
+    for _ in 0..rounds {
+        for fault in &FAULTS {
+            let recovery = token.suffer(fault, network).with_context(|| format!("when {}", fault.title))?;
+            rows.push(vec![
+                fault.title.to_owned(),
+                format!("{} s", fault.lasts.as_secs()),
+                format!("{:.1} s (target: {RECOVERY_TARGET_S} s)", recovery.as_secs_f64()),
+            ]);
+        }
+    }
+
+    wait_for_later_objects(&clients)?;
+    let observations = clients.end(runtime.handle())?;
+
+    story.table(&rows);
+    story.say(&format!(
+        "Meanwhile {} objects were acknowledged, {} refused, and {} calls stayed without an answer.",
+        observations.promises.len(),
+        observations.refused,
+        observations.unanswered
+    ));
+    let is_uninterrupted = observations.refused == 0 && observations.unanswered == 0;
+    ensure!(is_uninterrupted, "publishing was interrupted: {:?}", observations.refusal);
+    Ok(observations)
+}
+
+/// Waits until the hub has acknowledged [`OBJECTS_BESIDE`] more objects than now.
+fn wait_for_later_objects(clients: &Clients) -> Result<()> {
+    let count = std::cell::Cell::new(0);
+    clients.wait("their count", PATIENCE, |observations| {
+        count.set(observations.promises.len());
+        true
+    })?;
+
+    clients.wait("objects after the last fault", PATIENCE, |observations| {
+        observations.promises.len() >= count.get() + OBJECTS_BESIDE
+    })
 }
 
 /// The file through which the shim is told what to do.
@@ -116,6 +142,7 @@ impl FailingToken {
         let module = programs.softtoken.as_ref().context("the hub's keys are in files")?;
         let directory = site.directory.join("failing-token");
         std::fs::create_dir(&directory)?;
+
         let source = directory.join("failing_token.c");
         let library = directory.join("failing_token.so");
         std::fs::write(&source, SHIM)?;
@@ -123,6 +150,7 @@ impl FailingToken {
         compiler.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
         run_program(&mut compiler, &[0]).context("cannot build the failing token\nhint: a C compiler is needed")?;
         symlink(module, directory.join("module.so"))?;
+
         let config = std::fs::read_to_string(site.config())?;
         let real = module.display().to_string();
         let failing = library.display().to_string();
@@ -135,10 +163,14 @@ impl FailingToken {
     fn suffer(&self, fault: &InjectedTokenFault, network: &mut Network<'_>) -> Result<Duration> {
         let peers = network.hub(AUSTRIA).status()?.peers;
         let began = Instant::now();
+
         // Rename atomically, so that the shim never reads a partial keyword.
         let draft = self.fault.with_extension("draft");
         std::fs::write(&draft, fault.word)?;
         std::fs::rename(&draft, &self.fault)?;
+
+        // The shim deletes the file of an instantaneous fault; any other fault lasts until the file is deleted
+        // below.
         if fault.lasts.is_zero() {
             eventually("the fault to happen", PATIENCE, || Ok((!self.fault.exists()).then_some(())))?;
         } else {
@@ -146,13 +178,17 @@ impl FailingToken {
                 Ok((began.elapsed() >= fault.lasts).then_some(()))
             })?;
         }
+
+        // The hub must keep answering, and keep its connections, while its token fails.
         let status = network.hub(AUSTRIA).status().context("the hub does not answer meanwhile")?;
         ensure!(status.peers == peers, "of {peers} connections {} are left", status.peers);
+
         let ended = Instant::now();
         if !fault.lasts.is_zero() {
             ensure!(status.signed_size < status.size, "the fault did not reach the hub");
             std::fs::remove_file(&self.fault)?;
         }
+
         network.wait(AUSTRIA, "Austria to sign again", PATIENCE, |hub| {
             Ok((hub.status()?.signed_size > status.signed_size).then_some(()))
         })?;

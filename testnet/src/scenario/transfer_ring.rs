@@ -16,12 +16,17 @@ const SIDES: [(&str, [&str; 2]); 3] = [("west", ["AT", "LU"]), ("north", ["FI", 
 /// A bridge writes a file within five seconds of a change.
 const SILENCE: Duration = Duration::from_secs(6);
 
+/// Bridges three consortia with each other, and checks that an event and its withdrawal reach each once and do not
+/// loop.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
-    let lay_out = |(name, countries): &(&str, [&str; 2])| consortium::lay_out(directory, name, countries);
-    let topologies = SIDES.iter().map(lay_out).collect::<Result<Vec<_>>>()?;
+    let mut topologies = Vec::new();
+    for (name, countries) in &SIDES {
+        topologies.push(consortium::lay_out(directory, name, countries)?);
+    }
     let story = StepReporter::new();
     println!("Three consortia in a ring of bridges, with a transfer in each direction.");
+
     let mut sides = story.step("Create three consortia", || {
         let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
         SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
@@ -29,24 +34,36 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.step("Each lists the others, and sends to both", || connect(&mut sides))?;
 
     let uuids = story.step("Each publishes an event", || {
-        let mut uuids = Vec::new();
-        for side in &sides {
-            let (uuid, file) = fixture::write_small(directory, side.name)?;
-            side.hub(MEMBER).publish(&file, &[])?;
-            uuids.push(uuid);
-        }
-        for side in &mut sides {
-            uuids.iter().try_for_each(|uuid| side.arrives(MEMBER, uuid).map(drop))?;
-        }
+        let uuids = publish_on_each_side(&mut sides, directory)?;
         falls_silent(&story, &sides, &uuids, None)?;
         Ok(uuids)
     })?;
     story.step("The west withdraws its event", || {
         withdrawal::withdraw(sides[0].hub(MEMBER), &uuids[0], "error", "a false positive")?;
-        sides.iter_mut().try_for_each(|side| side.drops(&uuids[0]))?;
+        for side in &mut sides {
+            side.drops(&uuids[0])?;
+        }
         falls_silent(&story, &sides, &uuids[1..], Some(sides[0].name))
     })?;
+
     sides.iter_mut().try_for_each(|side| side.network.stop_all())
+}
+
+/// Publishes one event in each consortium, waits until all have all of them, and returns their UUIDs.
+fn publish_on_each_side(sides: &mut [Consortium<'_>], directory: &Path) -> Result<Vec<String>> {
+    let mut uuids = Vec::new();
+    for side in sides.iter() {
+        let (uuid, file) = fixture::write_small(directory, side.name)?;
+        side.hub(MEMBER).publish(&file, &[])?;
+        uuids.push(uuid);
+    }
+
+    for side in sides {
+        for uuid in &uuids {
+            side.arrives(MEMBER, uuid)?;
+        }
+    }
+    Ok(uuids)
 }
 
 fn connect(sides: &mut [Consortium<'_>]) -> Result<()> {
@@ -68,26 +85,12 @@ fn falls_silent(
     story: &StepReporter,
     sides: &[Consortium<'_>],
     uuids: &[String],
-    withdrew: Option<&str>,
+    withdrawing_side: Option<&str>,
 ) -> Result<()> {
-    let last_files = || {
-        let last_file = |(from, to): (&Consortium<'_>, &Consortium<'_>)| {
-            let sent = consortium::outgoing(from.hub(BRIDGE), to.name)?;
-            let arrived = consortium::incoming(to.hub(BRIDGE), from.name)?;
-            let withdrawals = u64::from(withdrew == Some(from.name));
-            let totals = &arrived["totals"];
-            let counts =
-                json!([sent["sent"], sent["withdrawn"], totals["objects"], totals["withdrawals"], totals["skipped"]]);
-            let is_done =
-                counts == json!([1, withdrawals, 1, withdrawals, 0]) && sent["last_file"] == arrived["last_file"];
-            ensure!(is_done, "{} has sent {sent}, and {} has imported {arrived}", from.name, to.name);
-            Ok(sent["last_file"].clone())
-        };
-        links(sides).map(last_file).collect::<Result<Vec<Value>>>()
-    };
-    let before = eventually("all links to be done", DEADLINE, || last_files().map(Some))?;
+    let last_files = eventually("all links to be done", DEADLINE, || check_links(sides, withdrawing_side).map(Some))?;
+    // An object that loops would make a bridge write another file in this time.
     std::thread::sleep(SILENCE);
-    ensure!(last_files()? == before, "the bridges go on writing files");
+    ensure!(check_links(sides, withdrawing_side)? == last_files, "the bridges go on writing files");
 
     let mut expected = uuids.to_vec();
     expected.sort();
@@ -95,12 +98,14 @@ fn falls_silent(
         let mut listed = Vec::from_iter(hub.list()?.into_iter().map(|object| object.uuid));
         listed.sort();
         ensure!(listed == expected, "{} lists {listed:?}, and not {expected:?}", hub.site.name);
+
         for uuid in uuids {
             let value = hub.show(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
             let copies = hub.search(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
             ensure!(copies == 1, "{} finds {copies} copies of {uuid}", hub.site.name);
         }
     }
+
     story.say(&format!(
         "Each of the six links has carried only what its sender's consortium owns, and no file follows in {} s. Every hub has \
          each of {} events once.",
@@ -108,4 +113,22 @@ fn falls_silent(
         uuids.len()
     ));
     Ok(())
+}
+
+/// Checks that each link has carried one object, and a withdrawal only from `withdrawing_side`. Returns each link's last file.
+fn check_links(sides: &[Consortium<'_>], withdrawing_side: Option<&str>) -> Result<Vec<Value>> {
+    let mut last_files = Vec::new();
+    for (from, to) in links(sides) {
+        let sent = consortium::outgoing(from.hub(BRIDGE), to.name)?;
+        let arrived = consortium::incoming(to.hub(BRIDGE), from.name)?;
+
+        let withdrawals = u64::from(withdrawing_side == Some(from.name));
+        let totals = &arrived["totals"];
+        let counts =
+            json!([sent["sent"], sent["withdrawn"], totals["objects"], totals["withdrawals"], totals["skipped"]]);
+        let is_done = counts == json!([1, withdrawals, 1, withdrawals, 0]) && sent["last_file"] == arrived["last_file"];
+        ensure!(is_done, "{} has sent {sent}, and {} has imported {arrived}", from.name, to.name);
+        last_files.push(sent["last_file"].clone());
+    }
+    Ok(last_files)
 }

@@ -40,7 +40,10 @@ struct UpgradePublishes {
     red: Vec<String>,
 }
 
-/// Runs the scenario in a new directory. The hubs start with the programs in `from`, in turn; `releases` holds the frozen releases.
+/// Upgrades three hubs one by one while they publish, then runs the current programs on the data of each frozen
+/// release.
+///
+/// The hubs start with the programs in the directories `from`, in turn. `releases` holds the frozen releases.
 pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
     ensure!(from.len() <= HUBS, "there are {HUBS} hubs, so --from can be given {HUBS} times at most");
     let current = Programs::with_keys_in_files()?;
@@ -49,8 +52,10 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     if old.is_empty() {
         println!("No --from DIRECTORY: the first three hubs are only restarted one by one, with the current programs.");
     }
+
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
+
     // The oldest programs make the files, because the newer ones can read them.
     let oldest = old.first().unwrap_or(&current);
     let consortium = founding::found(&story, oldest, &topology, None)?.consortium;
@@ -62,6 +67,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         story.say(&format!("{} runs the programs in {}.", topology.hubs[n].name, programs.directory().display()));
     }
     network.wait_until_connected()?;
+
     let office = TestPkiAdmin { programs: &current, topology: &topology };
     if old.is_empty() {
         // Start where a consortium that an earlier release founded would be.
@@ -73,19 +79,13 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         upgrade_under_load(&story, &mut network, &current, directory, &recording)
     })?;
     story.step("The others fetch the attachment whose manifest they got before their upgrade", || {
-        (1..HUBS).try_for_each(|n| {
-            let out = directory.join("saved.h5");
-            network.wait_until_equal()?;
-            release_if_held(network.hub(n), &attachment)?;
-            wait_for_manifest(&mut network, n, &attachment)?;
-            run_program(network.hub(n).command(&["attachment", "get", &attachment, "--out"]).arg(&out), &[0])?;
-            recording.check_copy(&out)
-        })
+        check_attachment_is_fetched(&mut network, &attachment, &recording, directory)
     })?;
     story.step("The officers raise the wire version", || {
         raise_wire_version(&story, &mut network, &office, &consortium)
     })?;
     story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
+
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
     // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
     for release in &releases {
@@ -97,12 +97,30 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     story.step("Hubs that are not upgraded, beside a bridge and private matching", || {
         partners::keep_working(&story, &current, &old, &directory.join("partners"))
     })?;
+
     story.step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
         audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
         story.say("WITNESSED.");
         Ok(())
     })?;
     network.stop_all()
+}
+
+fn check_attachment_is_fetched(
+    network: &mut Network<'_>,
+    id: &str,
+    original: &SparseTestFile,
+    directory: &Path,
+) -> Result<()> {
+    let copy = directory.join("saved.h5");
+    for n in 1..HUBS {
+        network.wait_until_equal()?;
+        release_if_held(network.hub(n), id)?;
+        wait_for_manifest(network, n, id)?;
+        run_program(network.hub(n).command(&["attachment", "get", id, "--out"]).arg(&copy), &[0])?;
+        original.check_copy(&copy)?;
+    }
+    Ok(())
 }
 
 /// An operator who rehearses an upgrade with installed programs has no frozen releases.
@@ -138,59 +156,85 @@ fn upgrade_under_load<'a>(
     directory: &Path,
     recording: &SparseTestFile,
 ) -> Result<(Vec<UpgradePublishes>, String)> {
-    let mut attachment = String::new();
     let done = AtomicBool::new(false);
     let acknowledged = [const { AtomicUsize::new(0) }; HUBS];
-    let stage = || {
-        let before = acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
-        eventually("every hub to acknowledge publishes", DEADLINE, || {
-            let mut counts = acknowledged.iter().zip(before);
-            Ok(counts.all(|(count, before)| count.load(Ordering::SeqCst) >= before + PUBLISHES_PER_STAGE).then_some(()))
-        })
-    };
-    let loads = std::thread::scope(|scope| -> Result<Vec<UpgradePublishes>> {
+
+    std::thread::scope(|scope| {
         // The clients keep the old command line throughout, as scripts on other machines would.
-        let clients = (0..HUBS).map(|n| {
+        let mut clients = Vec::new();
+        for (n, count) in acknowledged.iter().enumerate() {
             let hub = network.hub(n);
             let next = network.hub((n + 1) % HUBS);
             let done = &done;
-            let count = &acknowledged[n];
-            scope.spawn(move || publish(hub, &next.site.country, directory, done, count))
-        });
-        let clients: Vec<_> = clients.collect();
-        let upgraded = stage().and_then(|()| {
-            (0..HUBS).try_for_each(|n| {
-                replace_programs(network, n, current)?;
-                network.wait_until_connected()?;
-                if n == 0 {
-                    let others: Vec<&str> = network.hubs().skip(1).map(|hub| hub.site.country.as_str()).collect();
-                    attachment = recording.add(network.hub(0), &others.join(","))?;
-                }
-                stage()?;
-                let hub = network.hub(n);
-                let not_ready = &wire_versions(hub)?["not_ready"];
-                story.say(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
-                Ok(())
-            })
-        });
+            clients.push(scope.spawn(move || publish(hub, &next.site.country, directory, done, count)));
+        }
+
+        // Stop the clients even after a failure, because the scope waits for them.
+        let result = upgrade_each_hub(story, network, current, recording, &acknowledged);
         done.store(true, Ordering::SeqCst);
-        upgraded?;
-        clients.into_iter().map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?).collect()
-    })?;
-    Ok((loads, attachment))
+        let attachment = result?;
+
+        let mut loads = Vec::new();
+        for client in clients {
+            loads.push(client.join().map_err(|_| anyhow!("a client panicked"))??);
+        }
+        Ok((loads, attachment))
+    })
+}
+
+/// Upgrades one hub after the other, with publishes in each mix of versions. Returns the UUID of the first hub's attachment.
+fn upgrade_each_hub<'a>(
+    story: &StepReporter,
+    network: &mut Network<'a>,
+    current: &'a Programs,
+    recording: &SparseTestFile,
+    acknowledged: &[AtomicUsize; HUBS],
+) -> Result<String> {
+    wait_for_more_publishes(acknowledged)?;
+
+    let mut attachment = String::new();
+    for n in 0..HUBS {
+        replace_programs(network, n, current)?;
+        network.wait_until_connected()?;
+
+        // The other hubs get this manifest while they still run the old programs.
+        if n == 0 {
+            let others: Vec<&str> = network.hubs().skip(1).map(|hub| hub.site.country.as_str()).collect();
+            attachment = recording.add(network.hub(0), &others.join(","))?;
+        }
+        wait_for_more_publishes(acknowledged)?;
+
+        let hub = network.hub(n);
+        let not_ready = &wire_versions(hub)?["not_ready"];
+        story.say(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
+    }
+    Ok(attachment)
+}
+
+fn wait_for_more_publishes(acknowledged: &[AtomicUsize; HUBS]) -> Result<()> {
+    let before = acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
+    eventually("every hub to acknowledge publishes", DEADLINE, || {
+        let mut counts = acknowledged.iter().zip(before);
+        Ok(counts.all(|(count, before)| count.load(Ordering::SeqCst) >= before + PUBLISHES_PER_STAGE).then_some(()))
+    })
 }
 
 /// Publishes TLP:GREEN events until `done`; each has a TLP:RED attribute that is delivered to one hub directly.
 fn publish(
     hub: Hub<'_>,
-    to: &str,
+    recipient: &str,
     directory: &Path,
     done: &AtomicBool,
     acknowledged: &AtomicUsize,
 ) -> Result<UpgradePublishes> {
     let mut load = UpgradePublishes::default();
     let file = directory.join(format!("load-{}.json", hub.site.country));
-    for attempt in (0..ATTEMPTS_MAX).take_while(|_| !done.load(Ordering::SeqCst)) {
+
+    for attempt in 0..ATTEMPTS_MAX {
+        if done.load(Ordering::SeqCst) {
+            break;
+        }
+
         let name = format!("upgrade {} {attempt}", hub.site.country);
         let mut event = fixture::small(&name).1;
         let other = fixture::small(&format!("red {name}")).1;
@@ -199,14 +243,18 @@ fn publish(
         red["Tag"] = json!([{ "name": "tlp:red" }]);
         event["Event"]["Attribute"] = json!([green, red]);
         std::fs::write(&file, event.to_string())?;
-        match hub.try_publish(&file, &["--to", to])? {
+
+        match hub.try_publish(&file, &["--to", recipient])? {
             PublishOutcome::Acknowledged(published) => {
                 load.promises.objects.extend(published.objects);
                 load.red.extend(red["value"].as_str().map(str::to_owned));
                 acknowledged.fetch_add(1, Ordering::SeqCst);
             }
+
+            // Expected while the hub is down for its upgrade.
             PublishOutcome::Refused => load.promises.unanswered += 1,
         }
+
         std::thread::sleep(PUBLISH_PAUSE);
     }
     Ok(load)
@@ -224,6 +272,7 @@ fn set_wire_version(
     next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
     run_program(office.with_chain(&mut next, roster - 1, consortium), &[0])?;
     office.sign_and_assemble(&body, roster, consortium)?;
+
     network.hub(0).import_roster(&office.roster(roster))?;
     for n in 0..HUBS {
         network.wait(n, "the new wire version", DEADLINE, |hub| {
@@ -243,6 +292,7 @@ fn raise_wire_version(
     let before = wire_versions(network.hub(0))?;
     ensure!(before["not_ready"] == json!([]), "some hubs are not ready: {before}");
     set_wire_version(network, office, consortium, &before["supported"])?;
+
     let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
     network.wait_until_equal()?;
     crash::check_promises(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;

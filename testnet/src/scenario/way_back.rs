@@ -19,7 +19,10 @@ pub(super) struct ForkRecoveryResult {
     pub(super) took: Duration,
 }
 
-/// `generation` is also the version of the roster that lists it: no other has been made since the consortium was founded.
+/// Moves the hub `victim` to the next generation of its log, and waits until it signs again.
+///
+/// `generation` is also the version of the roster that lists it: no other has been made since the consortium was
+/// founded.
 pub(super) fn by_next_generation(
     programs: &Programs,
     topology: &Topology,
@@ -32,8 +35,11 @@ pub(super) fn by_next_generation(
     let request = topology.root.join(format!("generation-{generation}.request"));
     network.hub(victim).next_generation(&request)?;
     let roster = founding::list_generation(programs, topology, consortium, generation, &request)?;
+
+    // Another hub gets the roster, and must pass it on.
     let messenger = network.running().into_iter().find(|n| *n != victim).context("no other hub runs")?;
     network.hub(messenger).import_roster(&roster)?;
+
     let origin = format!("{}/prov/{generation}", topology.hubs[victim].domain);
     network.wait(victim, "its next generation", DEADLINE, |hub| {
         let status = hub.status()?;

@@ -36,6 +36,8 @@ const RED_VALUE: &str = "red.canary-erika.example.org";
 /// Exit codes of a replay below this one are clean: WITNESSED, SIGNED-ONLY and STALE.
 const INCOMPLETE: i32 = 12;
 
+/// Withdraws an event with personal data from three hubs, and checks that neither an absence nor a restore brings
+/// it back.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -43,23 +45,30 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     programs.clock = ShiftedClock::early_in_a_slot(directory).ok();
     let story = StepReporter::new();
     println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
+
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
+
     let client = |hub| Client::with(&hub, "analyst", "--kind person --cleared");
     let clients = network.hubs().map(client).collect::<Result<_>>()?;
     let uuid = fixture::small(CANARY).0;
     let held = fixture::small("evidence").0;
-    let mut run = WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
-    story.step("Every hub serves the event, and makes a backup", || run.publish())?;
-    story.step("Austria withdraws it while Luxembourg is away", || run.withdraw())?;
+    let mut scenario =
+        WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
+
+    story.step("Every hub serves the event, and makes a backup", || scenario.publish())?;
+    story.step("Austria withdraws it while Luxembourg is away", || scenario.withdraw())?;
+    story.step("Luxembourg complies before it serves, and keeps another event on a legal ground", || {
+        scenario.come_back()
+    })?;
+    story.step("Estonia is restored from its older backup", || scenario.restore(RESTORED))?;
+    story.step("The audit is clean, and shows the destruction", || scenario.audit(&programs))?;
+    story.step("Austria, the owner, is restored from its older backup", || scenario.restore(OWNER))?;
     story
-        .step("Luxembourg complies before it serves, and keeps another event on a legal ground", || run.come_back())?;
-    story.step("Estonia is restored from its older backup", || run.restore(RESTORED))?;
-    story.step("The audit is clean, and shows the destruction", || run.audit(&programs))?;
-    story.step("Austria, the owner, is restored from its older backup", || run.restore(OWNER))?;
-    story.step("No answer and no file of any hub has the canary", || (0..HUBS).try_for_each(|n| run.is_gone(n)))?;
-    run.network.stop_all()
+        .step("No answer and no file of any hub has the canary", || (0..HUBS).try_for_each(|n| scenario.is_gone(n)))?;
+
+    scenario.network.stop_all()
 }
 
 struct WithdrawalScenario<'a> {
@@ -75,6 +84,8 @@ struct WithdrawalScenario<'a> {
 }
 
 impl WithdrawalScenario<'_> {
+    /// Publishes both events, checks that every hub serves the canary, makes backups, and puts the other event
+    /// under a legal hold.
     fn publish(&mut self) -> Result<()> {
         let (_, mut event) = fixture::small(CANARY);
         let attribute =
@@ -82,19 +93,22 @@ impl WithdrawalScenario<'_> {
         event["Event"]["Attribute"] = json!([attribute(GREEN_VALUE, "tlp:green"), attribute(RED_VALUE, "tlp:red")]);
         let file = self.directory.join("event.json");
         std::fs::write(&file, event.to_string())?;
+
         let owner = self.network.hub(OWNER);
-        let named = &self.network.hub(RESTORED).site.country;
+        let red_recipient = &self.network.hub(RESTORED).site.country;
         owner.publish(&fixture::write_small(self.directory, "evidence")?.1, &[])?;
-        owner.publish(&file, &["--to", named])?;
+        owner.publish(&file, &["--to", red_recipient])?;
         for (n, value) in [(AWAY, GREEN_VALUE), (RESTORED, RED_VALUE)] {
             self.network.wait(n, "the event", DEADLINE, |hub| Ok((hub.search(value)? > 0).then_some(())))?;
         }
+
         self.network.wait_until_equal()?;
         for n in 0..HUBS {
             // Otherwise the later searches would prove nothing.
             ensure!(self.answers_with_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
             self.network.hub(n).backup(&self.backup(n))?;
         }
+
         self.network.hub(AWAY).run(&["legal-hold", "add", &self.held, "--ground", "court order 12/345"], &[0]).map(drop)
     }
 
@@ -104,10 +118,12 @@ impl WithdrawalScenario<'_> {
             |hub: Hub<'_>, uuid: &str, code| hub.run(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code]);
         refusal(self.network.hub(RESTORED), &self.uuid, 1)?;
         refusal(owner, &fixture::small("unknown").0, NOT_FOUND)?;
+
         self.network.stop(AWAY)?;
         withdraw(owner, &self.uuid, "personal-data", "names a customer")?;
         withdraw(owner, &self.held, "source-protection", "names a source")?;
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "unreachable"), (RESTORED, "scheduled")])?;
+
         for n in [OWNER, RESTORED] {
             self.is_gone(n)?;
             confirm(&mut self.network, n, &self.uuid)?;
@@ -130,21 +146,29 @@ impl WithdrawalScenario<'_> {
         print_receipts(self.network.hub(OWNER), &self.held)
     }
 
+    /// Restores hub `n` from before the withdrawal, and checks that it does not serve the event and destroys it
+    /// again.
+    ///
     /// The whole data directory is lost, so the backup brings the data keys back too.
     fn restore(&mut self, n: usize) -> Result<()> {
         let hub = self.network.hub(n);
         let backup = self.backup(n);
+
         self.network.wait_until_equal()?;
         self.network.stop(n)?;
         disk::remove(&hub.site.data())?;
         hub.run(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
+
+        // The event must stay hidden even before `recover` has run.
         self.network.restart(n)?;
         ensure!(hub.show(&self.uuid)?.is_none(), "the restored hub served the withdrawn event");
         self.is_gone(n)?;
+
         self.network.stop(n)?;
         hub.recover()?;
         self.network.restart(n)?;
         self.network.wait_until_connected()?;
+
         if n == OWNER {
             // The owner has erased its copy again because of the ERASE leaves in its log.
             hub.run(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
@@ -154,27 +178,33 @@ impl WithdrawalScenario<'_> {
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])
     }
 
+    /// Checks that the audit is clean, shows the destruction at each hub, and still lists who was given the event.
     fn audit(&mut self, programs: &Programs) -> Result<()> {
         let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
         self.network.wait_until_equal()?;
-        self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+        for (hub, bundle) in self.network.hubs().zip(&bundles) {
+            hub.export(bundle)?;
+        }
         let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
         ensure!(replay.code < INCOMPLETE, "the audit verdict is {}:{}", replay.verdict, replay.findings());
-        let ask = |question: &[&str]| {
+
+        let ask_and_print = |question: &[&str]| {
             let answer = audit::ask(programs, &bundles, &self.consortium, question)?;
             println!("    $ cresset-audit {} BUNDLES", question.join(" "));
             answer.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
             anyhow::Ok(answer)
         };
-        let journey = ask(&["journey", &self.uuid])?;
+
+        let journey = ask_and_print(&["journey", &self.uuid])?;
         ensure!(
             journey.contains("It destroyed it") && journey.contains("destroyed: EE and LU"),
             "not all are destroyed"
         );
-        let given = ask(&["releases", "--from", "AT", "--to", "EE"])?;
-        ensure!(given.contains(&self.uuid) && given.contains(&self.held), "a release is missing");
+
+        let releases = ask_and_print(&["releases", "--from", "AT", "--to", "EE"])?;
+        ensure!(releases.contains(&self.uuid) && releases.contains(&self.held), "a release is missing");
         ensure!(
-            !ask(&["releases", "--tlp", "red", "--unnamed"])?.contains(&self.uuid),
+            !ask_and_print(&["releases", "--tlp", "red", "--unnamed"])?.contains(&self.uuid),
             "TLP:RED reached a hub that was not named"
         );
         Ok(())
@@ -193,37 +223,65 @@ impl WithdrawalScenario<'_> {
     fn answers_with_canary(&self, n: usize) -> Result<Vec<String>> {
         let hub = self.network.hub(n);
         let mut found = Vec::new();
-        let has_canary = |answer: &[u8]| String::from_utf8_lossy(answer).contains(CANARY);
         for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {
-            found.extend(has_canary(&hub.run(command, &[0, NOT_FOUND])?.stdout).then(|| command.join(" ")));
+            if has_canary(&hub.run(command, &[0, NOT_FOUND])?.stdout) {
+                found.push(command.join(" "));
+            }
         }
         for value in [GREEN_VALUE, RED_VALUE] {
-            found.extend((hub.search(value)? > 0).then(|| format!("search {value}")));
+            if hub.search(value)? > 0 {
+                found.push(format!("search {value}"));
+            }
         }
+
+        found.extend(self.find_canary_in_routes(n)?);
+        Ok(found)
+    }
+
+    /// Calls each reading route in the OpenAPI description of hub `n`, and returns those that answer with the canary.
+    fn find_canary_in_routes(&self, n: usize) -> Result<Vec<String>> {
+        let hub = self.network.hub(n);
         let description: Value = serde_json::from_slice(&hub.run(&["openapi"], &[0])?.stdout)?;
+
         let mut requests = Vec::new();
         for (path, methods) in description["paths"].as_object().context("no routes")? {
-            let method = match (methods.get("get"), path.ends_with("restSearch") || path.ends_with("/index")) {
-                (_, true) if methods.get("post").is_some() => Method::POST,
-                (Some(_), _) => Method::GET,
-                (None, _) => continue,
+            // MISP's searches only read, although they are sent with POST.
+            let is_search = path.ends_with("restSearch") || path.ends_with("/index");
+            let method = if is_search && methods.get("post").is_some() {
+                Method::POST
+            } else if methods.get("get").is_some() {
+                Method::GET
+            } else {
+                continue;
             };
-            let fill =
-                |part: &str| part.split_once('}').map_or(part.to_owned(), |(_, rest)| format!("{}{rest}", self.uuid));
-            let target = path.split('/').skip(1).map(fill).collect::<Vec<_>>().join("/");
+
+            let target = fill_path_parameters(path, &self.uuid);
             requests.push(async move {
                 let answer = ask(&self.clients[n], method, &target).await?;
                 anyhow::Ok(has_canary(&answer).then_some(target))
             });
         }
+
         let answers = stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS).try_collect::<Vec<_>>();
-        found.extend(self.runtime.block_on(answers)?.into_iter().flatten());
-        Ok(found)
+        Ok(self.runtime.block_on(answers)?.into_iter().flatten().collect())
     }
 
     fn backup(&self, n: usize) -> PathBuf {
         self.directory.join(format!("backup-{n}"))
     }
+}
+
+fn has_canary(response: &[u8]) -> bool {
+    String::from_utf8_lossy(response).contains(CANARY)
+}
+
+/// Puts `value` in place of each `{parameter}` of an OpenAPI path, and drops the leading slash.
+fn fill_path_parameters(path: &str, value: &str) -> String {
+    let segments = path.split('/').skip(1).map(|segment| match segment.split_once('}') {
+        Some((_, suffix)) => format!("{value}{suffix}"),
+        None => segment.to_owned(),
+    });
+    segments.collect::<Vec<_>>().join("/")
 }
 
 /// Returns the response body for any status, retrying while rate-limited.

@@ -1,6 +1,6 @@
 //! Creates one of each kind of hub state, and compares it before and after the disk loss.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -38,36 +38,39 @@ pub(super) struct HubStateSnapshot {
 }
 
 impl HubStateSnapshot {
+    /// Gives Austria one of each kind of state, and records how the hub shows it.
     pub(super) fn create(network: &mut Network<'_>, directory: &Path) -> Result<Self> {
-        let write = |name: &str, content: &str| {
-            let path = directory.join(name);
-            std::fs::write(&path, content).map(|()| path)
-        };
-        let labelled = |name: &str, tags: Value| {
-            let (uuid, mut event) = fixture::small(name);
-            event["Event"]["Tag"] = tags.clone();
-            event["Event"]["Attribute"][0]["Tag"] = tags;
-            write(&format!("{name}.json"), &event.to_string()).map(|file| (uuid, file))
-        };
+        // Own and received events.
         let mut objects = Vec::new();
         for (from, to, country) in [(AUSTRIA, LUXEMBOURG, "LU"), (LUXEMBOURG, AUSTRIA, "AT")] {
             for label in ["tlp:green", "tlp:red"] {
-                let (uuid, file) = labelled(&format!("{label} for {country}"), json!([{ "name": label }]))?;
+                let name = format!("{label} for {country}");
+                let (uuid, file) = write_tagged_event(directory, &name, json!([{ "name": label }]))?;
                 network.hub(from).publish(&file, &["--to", country, "--lane", "urgent"])?;
                 network.wait(to, label, DEADLINE, |hub| Ok(hub.show(&uuid)?.map(drop)))?;
                 objects.push(uuid);
             }
         }
+
         let hub = network.hub(AUSTRIA);
         adopt_policy(hub, directory)?;
-        hub.run(&["contacts", "state", text(&write("contacts.toml", CONTACTS)?)?], &[0])?;
-        hub.run(&["publish", text(&labelled("unlabelled", json!([]))?.1)?], &[NOTHING_RELEASED])?;
-        hub.run(&["publish", text(&fixture::write_small(directory, "on hold")?.1)?, "--hold", "24h"], &[PENDING])?;
+        let contacts = directory.join("contacts.toml");
+        std::fs::write(&contacts, CONTACTS)?;
+        hub.run(&["contacts", "state", text(&contacts)?], &[0])?;
+
+        // One event that waits for its label, and one that waits for its delay to end.
+        let (_, unlabelled) = write_tagged_event(directory, "unlabelled", json!([]))?;
+        hub.run(&["publish", text(&unlabelled)?], &[NOTHING_RELEASED])?;
+        let (_, delayed) = fixture::write_small(directory, "on hold")?;
+        hub.run(&["publish", text(&delayed)?, "--hold", "24h"], &[PENDING])?;
+
+        // An API account, and a draft that it owns.
         let client = Client::of(&hub)?;
         let runtime = Runtime::new()?;
         let (draft, mut event) = fixture::small("draft");
         event["Event"]["published"] = json!(false);
         runtime.block_on(client.post("events/add", event.to_string()))?;
+
         let mut holdings = Self { client, runtime, objects, draft, seen: Vec::new() };
         holdings.seen = holdings.look(hub)?;
         Ok(holdings)
@@ -87,21 +90,32 @@ impl HubStateSnapshot {
     }
 
     fn look(&self, hub: Hub<'_>) -> Result<Vec<Value>> {
-        let mut seen = Vec::new();
+        let mut state = Vec::new();
         for uuid in &self.objects {
-            seen.push(hub.show(uuid)?.with_context(|| format!("the event {uuid} is missing"))?.native);
+            state.push(hub.show(uuid)?.with_context(|| format!("the event {uuid} is missing"))?.native);
         }
-        seen.push(serde_json::from_slice(
+        state.push(serde_json::from_slice(
             &self.runtime.block_on(self.client.get(&format!("events/view/{}", self.draft)))?,
         )?);
         let case = ask(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
-        seen.push(ask(hub, &["review", "show", &case], 0)?);
-        seen.push(ask(hub, &["account", "list"], 0)?);
+        state.push(ask(hub, &["review", "show", &case], 0)?);
+        state.push(ask(hub, &["account", "list"], 0)?);
         // Without `waiting`, which counts deliveries under way.
-        seen.push(ask(hub, &["contacts"], 0)?["hubs"].take());
-        seen.push(ask(hub, &["policy", "show"], 0)?);
-        Ok(seen)
+        state.push(ask(hub, &["contacts"], 0)?["hubs"].take());
+        state.push(ask(hub, &["policy", "show"], 0)?);
+        Ok(state)
     }
+}
+
+/// Writes a small event with `tags` on itself and on its attribute, and returns its UUID and file.
+fn write_tagged_event(directory: &Path, name: &str, tags: Value) -> Result<(String, PathBuf)> {
+    let (uuid, mut event) = fixture::small(name);
+    event["Event"]["Tag"] = tags.clone();
+    event["Event"]["Attribute"][0]["Tag"] = tags;
+
+    let file = directory.join(format!("{name}.json"));
+    std::fs::write(&file, event.to_string())?;
+    Ok((uuid, file))
 }
 
 pub(super) fn adopt_policy(hub: Hub<'_>, directory: &Path) -> Result<()> {

@@ -19,15 +19,16 @@ const VISITS_MAX: usize = 500;
 
 pub(super) fn check(story: &StepReporter, network: &Network<'_>, uuids: &[String]) -> Result<()> {
     // Positive control: the search must find the canary at the publisher.
-    let (at_home, _) = search(network.hub(PUBLISHER), uuids)?;
-    let shown = at_home.iter().filter(|place| place.starts_with("show ")).count();
+    let (at_publisher, _) = search(network.hub(PUBLISHER), uuids)?;
+    let shown = at_publisher.iter().filter(|place| place.starts_with("show ")).count();
     ensure!(shown == uuids.len(), "only {shown} samples show it at their own hub");
-    ensure!(at_home.iter().any(|place| place.starts_with("events/view/")), "no route has it at the publisher");
-    let (leaks, asked) = search(network.hub(RECIPIENT), uuids)?;
+    ensure!(at_publisher.iter().any(|place| place.starts_with("events/view/")), "no route has it at the publisher");
+
+    let (leaks, request_count) = search(network.hub(RECIPIENT), uuids)?;
     ensure!(leaks.is_empty(), "the other hub has the TLP:RED word in {leaks:?}");
     story.say(&format!(
-        "A cleared person finds it in {} answers at the publisher, and in none of {asked} at the other hub.",
-        at_home.len()
+        "A cleared person finds it in {} answers at the publisher, and in none of {request_count} at the other hub.",
+        at_publisher.len()
     ));
     Ok(())
 }
@@ -41,55 +42,88 @@ fn search(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
         let output = hub.run(&arguments, &[0, NOT_FOUND])?;
         answers.push((command.clone(), String::from_utf8_lossy(&output.stdout).into_owned()));
     }
+
     let client = Client::with(&hub, "canary@hub.example", "--kind person --cleared")?;
     answers.extend(tokio::runtime::Runtime::new()?.block_on(crawl(&client, uuids))?);
-    let asked = answers.len();
-    Ok((answers.into_iter().filter(|(_, text)| text.contains(CANARY)).map(|(place, _)| place).collect(), asked))
+
+    let request_count = answers.len();
+    Ok((answers.into_iter().filter(|(_, text)| text.contains(CANARY)).map(|(place, _)| place).collect(), request_count))
 }
 
 /// Fetches every OpenAPI route with no parameter or an object UUID, and follows the links in TAXII and CSAF listings.
 async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)>> {
-    let description: Value = serde_json::from_slice(&client.get("openapi.json").await?)?;
-    let paths = description["paths"].as_object().into_iter().flatten().filter(|(_, item)| item.get("get").is_some());
-    let mut targets: Vec<String> =
-        paths.map(|(path, _)| path[1..].to_owned()).filter(|path| !path.contains('{')).collect();
+    let mut targets = fetch_parameterless_routes(client).await?;
     targets.push(".well-known/csaf/provider-metadata.json".to_owned());
     targets.extend(uuids.iter().flat_map(|uuid| [format!("events/view/{uuid}"), format!("feeds/files/{uuid}")]));
-    let mut answers = Vec::new();
-    let mut seen = BTreeSet::new();
+
+    let mut responses = Vec::new();
+    let mut visited = BTreeSet::new();
     while let Some(target) = targets.pop() {
-        if seen.insert(target.clone()) {
-            ensure!(seen.len() <= VISITS_MAX, "more than {VISITS_MAX} documents");
-            let answer = client.request(Method::GET, &target).send().await?;
-            let status = answer.status();
-            let text = answer.text().await?;
-            ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");
-            targets.extend(links(&target, &text));
-            answers.push((target, text));
+        if !visited.insert(target.clone()) {
+            continue;
         }
+        ensure!(visited.len() <= VISITS_MAX, "more than {VISITS_MAX} documents");
+
+        let response = client.request(Method::GET, &target).send().await?;
+        let status = response.status();
+        let text = response.text().await?;
+        // A failed or throttled request could hide a leak.
+        ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");
+
+        targets.extend(links(&target, &text));
+        responses.push((target, text));
     }
+
+    // Each export format of a search could leak by itself.
     for route in ["events/restSearch", "attributes/restSearch"] {
         for format in RETURN_FORMATS {
-            let answer = client.post(route, json!({ "returnFormat": format }).to_string()).await?;
-            answers.push((format!("{route} {format}"), String::from_utf8_lossy(&answer).into_owned()));
+            let response = client.post(route, json!({ "returnFormat": format }).to_string()).await?;
+            responses.push((format!("{route} {format}"), String::from_utf8_lossy(&response).into_owned()));
         }
     }
-    Ok(answers)
+    Ok(responses)
+}
+
+/// Lists the GET routes of the hub's OpenAPI description that have no path parameter.
+async fn fetch_parameterless_routes(client: &Client) -> Result<Vec<String>> {
+    let description: Value = serde_json::from_slice(&client.get("openapi.json").await?)?;
+    let Some(paths) = description["paths"].as_object() else {
+        return Ok(Vec::new());
+    };
+
+    let readable = paths.iter().filter(|(_, item)| item.get("get").is_some());
+    Ok(readable.map(|(path, _)| path[1..].to_owned()).filter(|path| !path.contains('{')).collect())
 }
 
 /// Paths on this hub that a response names.
 fn links(target: &str, text: &str) -> Vec<String> {
     let document: Value = serde_json::from_str(text).unwrap_or_default();
-    let ids =
-        document["collections"].as_array().into_iter().flatten().filter_map(|collection| collection["id"].as_str());
-    let roots = document["api_roots"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let roots = roots.filter_map(|root| Some(format!("{}collections/", root.get(root.find("taxii2/")?..)?)));
-    let urls = text
-        .split('"')
-        .filter(|_| target.contains("csaf"))
-        .filter_map(|word| word.strip_prefix("https://")?.split_once('/'));
-    let files = urls
-        .map(|(_, path)| path.to_owned())
-        .filter(|path| path.starts_with("csaf/") || path.starts_with(".well-known/csaf/"));
-    ids.map(|id| format!("{target}{id}/objects/")).chain(roots).chain(files).collect()
+    let mut paths = Vec::new();
+
+    if let Some(collections) = document["collections"].as_array() {
+        for id in collections.iter().filter_map(|collection| collection["id"].as_str()) {
+            paths.push(format!("{target}{id}/objects/"));
+        }
+    }
+
+    if let Some(roots) = document["api_roots"].as_array() {
+        for root in roots.iter().filter_map(Value::as_str) {
+            if let Some(path) = root.find("taxii2/").and_then(|start| root.get(start..)) {
+                paths.push(format!("{path}collections/"));
+            }
+        }
+    }
+
+    // CSAF listings have URLs in many fields, so look at every quoted string.
+    if target.contains("csaf") {
+        for quoted in text.split('"') {
+            if let Some(url) = quoted.strip_prefix("https://")
+                && let Some((_host, path)) = url.split_once('/')
+                && (path.starts_with("csaf/") || path.starts_with(".well-known/csaf/"))
+            {
+                paths.push(path.to_owned());
+            }
+        }
+    }
+    paths
 }

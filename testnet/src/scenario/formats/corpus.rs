@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use cresset_test_support::files_under;
 use serde_json::Value;
+use tokio::runtime::Runtime;
 
+use super::publishing::{File, Report};
 use super::{Object, PUBLISHER, RECIPIENT, arrives, publish};
 use crate::control::ControlConnection;
 use crate::network::Network;
@@ -41,83 +43,111 @@ const HOLDS: [(&str, &str); 4] = [
 const EQUAL: &str = "equal";
 const REPLACED: &str = "replaced by a later version in the corpus";
 
+/// Publishes the corpus of each format, and checks that every file arrives unchanged or stays behind for a known
+/// reason.
 pub(super) fn cross(story: &StepReporter, network: &mut Network<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join("corpus");
-    let runtime = tokio::runtime::Runtime::new()?;
+    let runtime = Runtime::new()?;
     let mut rows = Vec::new();
     let mut faults = Vec::new();
+
     for (format, folders) in SETS {
         if !folders.iter().all(|folder| corpus.join(folder).is_dir()) {
             crate::skip::skip("scenario formats", &format!("the corpus of {format}"), "data")?;
             continue;
         }
+
         let mut files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
         // The CSAF suite has the expected results beside some advisories.
         files.retain(|file| !file.to_string_lossy().ends_with(".result.json"));
+
         // Naming the hub releases unlabelled files as they are; `--label` would write into them.
         let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
         ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());
         arrives(network, &report)?;
+
+        // The report lists the objects in the order of their files.
         let mut outcomes = BTreeMap::<&str, usize>::new();
         let mut objects = report.objects.iter();
         for file in &report.files {
-            let own: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
-            let outcome = match (file.error.as_ref().or(own.first().and_then(|it| it.refused.as_ref())), own.as_slice())
-            {
-                (Some(error), _) => listed(&REFUSALS, error),
-                (None, [object]) if file.format.as_deref() == Some(format) => {
-                    let is_later =
-                        |it: &Object| it.uuid == object.uuid && it.version > object.version && it.refused.is_none();
-                    match report.objects.iter().any(is_later) {
-                        true => Ok(REPLACED),
-                        false => runtime.block_on(compare(network, format, &file.path, object)),
-                    }
-                }
-                (None, _) => Err(anyhow::anyhow!("it is {} objects of the format {:?}", own.len(), file.format)),
-            };
-            match outcome {
+            let file_objects: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
+            match check_file(&runtime, network, format, &report, file, &file_objects) {
                 Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
                 Err(error) => faults.push(format!("{}: {error:#}", file.path.display())),
             }
         }
-        faults.extend((!outcomes.contains_key(EQUAL)).then(|| format!("no file of {format} came out equal")));
-        rows.extend(
-            outcomes.into_iter().map(|(outcome, count)| vec![format.to_owned(), count.to_string(), outcome.to_owned()]),
-        );
+
+        if !outcomes.contains_key(EQUAL) {
+            faults.push(format!("no file of {format} came out equal"));
+        }
+        for (outcome, count) in outcomes {
+            rows.push(vec![format.to_owned(), count.to_string(), outcome.to_owned()]);
+        }
     }
+
     story.table(&rows);
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
 }
 
-fn listed(reasons: &[(&str, &'static str)], said: &str) -> Result<&'static str> {
-    let reason = reasons.iter().find(|(words, _)| said.contains(words));
-    reason.map(|(_, meaning)| *meaning).with_context(|| format!("a reason that is not listed: {said}"))
+/// Returns what became of a published file with its `objects`, or fails if that is not an accepted outcome.
+fn check_file(
+    runtime: &Runtime,
+    network: &Network<'_>,
+    format: &str,
+    report: &Report,
+    file: &File,
+    objects: &[&Object],
+) -> Result<&'static str> {
+    let refusal = objects.first().and_then(|object| object.refused.as_ref());
+    if let Some(error) = file.error.as_ref().or(refusal) {
+        return listed(&REFUSALS, error);
+    }
+
+    let object = match objects {
+        [object] if file.format.as_deref() == Some(format) => object,
+        _ => bail!("it is {} objects of the format {:?}", objects.len(), file.format),
+    };
+
+    let is_later_version =
+        |other: &Object| other.uuid == object.uuid && other.version > object.version && other.refused.is_none();
+    if report.objects.iter().any(is_later_version) {
+        return Ok(REPLACED);
+    }
+
+    runtime.block_on(compare(network, format, &file.path, object))
+}
+
+fn listed(reasons: &[(&str, &'static str)], message: &str) -> Result<&'static str> {
+    let reason = reasons.iter().find(|(phrase, _)| message.contains(phrase));
+    reason.map(|(_, meaning)| *meaning).with_context(|| format!("a reason that is not listed: {message}"))
 }
 
 /// Compares a file with the other hub's copy. If units are held, the publisher's copy must be equal, and the other hub have the rest.
 async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
-    let rules = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.rule != "container-held");
-    let reasons = rules.map(|held| listed(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
+    let held_units = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.rule != "container-held");
+    let reasons = held_units.map(|held| listed(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
     let outcome = reasons.first().copied().unwrap_or(EQUAL);
     if object.released() == 0 {
         ensure!(outcome != EQUAL, "nothing of it is released");
         return Ok(outcome);
     }
+
     let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
-    let mut shown: Value = ControlConnection::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
-    ensure!(shown["units"].as_array().map(Vec::len) == Some(object.released()), "its units are not those released");
+    let mut copy: Value = ControlConnection::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
+    ensure!(copy["units"].as_array().map(Vec::len) == Some(object.released()), "its units are not those released");
     if outcome != EQUAL {
-        shown = ControlConnection::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
+        copy = ControlConnection::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
     }
+
     let text = std::fs::read_to_string(path)?;
-    let native = &shown["native"];
-    let values = || serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>();
+    let native = &copy["native"];
+    let parse_file = || serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>();
     let is_equal = match format {
         "sigma" | "yara" => native["text"] == text,
-        "csaf" => values()? == [native.clone()],
-        "stix" => members(values()?, "objects") == members(vec![native.clone()], "objects"),
-        "intelmq" => members(values()?, "events") == members(vec![native.clone()], "events"),
+        "csaf" => parse_file()? == [native.clone()],
+        "stix" => members(parse_file()?, "objects") == members(vec![native.clone()], "objects"),
+        "intelmq" => members(parse_file()?, "events") == members(vec![native.clone()], "events"),
         other => bail!("unknown format {other}"),
     };
     ensure!(is_equal, "it comes out changed");
@@ -126,7 +156,7 @@ async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Obje
 
 /// Extracts objects or events from their bundle, batch or list, because a hub generates its own wrapper.
 fn members(documents: Vec<Value>, key: &str) -> Vec<Value> {
-    let of =
+    let unwrap_document =
         |document: Value| document.get(key).unwrap_or(&document).as_array().cloned().unwrap_or_else(|| vec![document]);
-    documents.into_iter().flat_map(of).collect()
+    documents.into_iter().flat_map(unwrap_document).collect()
 }

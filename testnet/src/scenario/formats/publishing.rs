@@ -68,7 +68,11 @@ pub(super) struct File {
 impl Object {
     /// The units that each other hub gets.
     pub(super) fn released(&self) -> usize {
-        self.hubs.first().filter(|_| self.refused.is_none()).map_or(0, |hub| hub.released.len())
+        if self.refused.is_some() {
+            return 0;
+        }
+
+        self.hubs.first().map_or(0, |hub| hub.released.len())
     }
 }
 

@@ -21,16 +21,19 @@ pub(super) fn load(story: &StepReporter, network: &Network<'_>, python: &OsStr, 
     let hub = network.hub(RECIPIENT);
     let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;
+
     let files = [folder.join(YARA.name), folder.join(SIGMA.name)];
     for (path, sample) in files.iter().zip([YARA, SIGMA]) {
         std::fs::write(path, sample.text.replace("beacon.loader", "other.loader").replace("red-canary", "own"))?;
     }
     publish(hub, &files, "")?;
+
     let client = Client::with(&hub, "soc@hub.example", "--kind organisation")?;
     let runtime = tokio::runtime::Runtime::new()?;
     for (target, name) in SETS {
         std::fs::write(folder.join(name), runtime.block_on(client.get(&format!("feeds/rules/{target}")))?)?;
     }
+
     let output = crate::process::run(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
     story.say(String::from_utf8_lossy(&output.stdout).trim());
     Ok(())

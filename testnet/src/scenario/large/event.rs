@@ -48,20 +48,22 @@ impl LargeEventCase {
     }
 
     /// Checks that the response has exactly the releasable attributes, unchanged. Returns their number.
-    pub(super) fn compare(self, size: usize, answer: &[u8]) -> Result<usize> {
-        let answer: LargeEventResponse<'_> = serde_json::from_slice(answer)?;
+    pub(super) fn compare(self, size: usize, response: &[u8]) -> Result<usize> {
+        let response: LargeEventResponse<'_> = serde_json::from_slice(response)?;
         let mut missing: BTreeSet<usize> = (0..size).filter(|n| !self.keeps(*n)).collect();
-        for text in &answer.event.attribute {
-            let came: Value = serde_json::from_str(text.get())?;
-            let n = came["comment"].as_str().and_then(|comment| comment.strip_prefix("sample ")?.parse().ok());
-            let n = n.filter(|n| missing.remove(n)).with_context(|| format!("unexpected attribute: {came}"))?;
-            let went = self.attribute(n);
+        for text in &response.event.attribute {
+            let received: Value = serde_json::from_str(text.get())?;
+            let n = received["comment"].as_str().and_then(|comment| comment.strip_prefix("sample ")?.parse().ok());
+            let n = n.filter(|n| missing.remove(n)).with_context(|| format!("unexpected attribute: {received}"))?;
+
+            let sent = self.attribute(n);
             let mut fields =
-                went.as_object().into_iter().flatten().filter(|(key, _)| !LOCAL_FIELDS.contains(&key.as_str()));
-            ensure!(fields.all(|(key, value)| came.get(key) == Some(value)), "{went} came out as {came}");
+                sent.as_object().into_iter().flatten().filter(|(key, _)| !LOCAL_FIELDS.contains(&key.as_str()));
+            ensure!(fields.all(|(key, value)| received.get(key) == Some(value)), "{sent} came out as {received}");
         }
+
         ensure!(missing.is_empty(), "{} attributes did not come", missing.len());
-        Ok(answer.event.attribute.len())
+        Ok(response.event.attribute.len())
     }
 
     fn keeps(self, n: usize) -> bool {

@@ -44,6 +44,7 @@ impl Indicator {
     fn read(pattern: &str) -> Option<Self> {
         let (kind, rest) = PATTERNS.iter().find_map(|(kind, start)| Some((*kind, pattern.strip_prefix(start)?)))?;
         let plain = rest.strip_suffix("']")?;
+
         let is_simple = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
         let is_name =
             |name: &str| name.contains('.') && name.chars().all(is_simple) && name.ends_with(char::is_alphabetic);
@@ -56,13 +57,14 @@ impl Indicator {
                 is_name(host) && !path.is_empty() && path.chars().all(|c| c == '/' || is_simple(c))
             }
         };
+
         (is_plain && plain.len() >= CHARS_MIN).then(|| Self { kind, plain: plain.to_owned() })
     }
 
     /// One of three spellings.
-    pub(super) fn spelt(&self, way: usize) -> String {
+    pub(super) fn spelt(&self, variant: usize) -> String {
         let plain = &self.plain;
-        match (self.kind, way % 3) {
+        match (self.kind, variant % 3) {
             (Kind::Hash, 1) | (Kind::Domain, 2) => plain.to_uppercase(),
             (Kind::Hash, 2) => plain[..32].to_uppercase() + &plain[32..],
             (Kind::Domain | Kind::Address, 1) => plain.replace('.', "[.]"),
@@ -92,12 +94,14 @@ pub(super) fn collect() -> Result<Vec<Indicator>> {
         skip::skip("matching real indicators", &format!("the test data `{PLAYBOOKS}`"), "data")?;
         return Ok((0..PER_KIND).flat_map(invented).collect());
     }
+
     let mut all = BTreeSet::new();
     for file in files_under(&folder).iter().filter(|file| file.extension().is_some_and(|it| it == "json")) {
         let bundle: Value = serde_json::from_slice(&std::fs::read(file)?)?;
         let objects = bundle["objects"].as_array().into_iter().flatten();
         all.extend(objects.filter_map(|object| Indicator::read(object["pattern"].as_str()?)));
     }
+
     let of_kind = |kind: Kind| all.iter().filter(move |it| it.kind == kind).take(PER_KIND).cloned();
     Ok(PATTERNS.iter().flat_map(|(kind, _)| of_kind(*kind)).collect())
 }

@@ -45,16 +45,17 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
     let hubs = story.step("Create a consortium", || Consortium::start("hubs", &programs, &topology))?;
-    let mut scene = MatchingScenario { story: &story, directory, hubs, indicators: indicators::collect()? };
-    let object = story.step("Two hubs consent, and offer values", || scene.offer())?;
-    let query = story.step("The results equal a plain intersection", || scene.intersect())?;
-    story.step("The holders learn none of the queried values", || scene.search_holders(&query))?;
-    story.step("Austria reveals a value", || scene.reveal(&object))?;
-    story.step("A withdrawn value stops matching", || scene.withdraw(&object))?;
-    story.step("Estonia is away, and then approves each query", || scene.approve())?;
-    story.step("A quota outlasts a crash", || scene.exhaust_quota())?;
-    story.step("The auditor sees who asked whom, and no value", || scene.audit(&query))?;
-    scene.hubs.network.stop_all()
+
+    let mut scenario = MatchingScenario { story: &story, directory, hubs, indicators: indicators::collect()? };
+    let object = story.step("Two hubs consent, and offer values", || scenario.offer())?;
+    let query = story.step("The results equal a plain intersection", || scenario.intersect())?;
+    story.step("The holders learn none of the queried values", || scenario.search_holders(&query))?;
+    story.step("Austria reveals a value", || scenario.reveal(&object))?;
+    story.step("A withdrawn value stops matching", || scenario.withdraw(&object))?;
+    story.step("Estonia is away, and then approves each query", || scenario.approve())?;
+    story.step("A quota outlasts a crash", || scenario.exhaust_quota())?;
+    story.step("The auditor sees who asked whom, and no value", || scenario.audit(&query))?;
+    scenario.hubs.network.stop_all()
 }
 
 impl MatchingScenario<'_> {
@@ -72,9 +73,10 @@ impl MatchingScenario<'_> {
         self.hubs.hub(LUXEMBOURG).site.append_config("[matching]\nper_day_for = { EE = 16 }")?;
         self.hubs.hub(ESTONIA).site.append_config("[matching]")?;
         let object = matching::hold(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
-        for (way, (holder, step)) in HOLDERS.into_iter().enumerate() {
+
+        for (variant, (holder, stride)) in HOLDERS.into_iter().enumerate() {
             let hub = self.hubs.hub(holder);
-            let values = Vec::from_iter(self.held_by(step).map(|it| it.spelt(way)));
+            let values = Vec::from_iter(self.held_by(stride).map(|indicator| indicator.spelt(variant)));
             matching::hold(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
             self.hubs.reconfigure(holder)?;
             let offered = matching::refresh(&mut self.hubs.network, holder, AUSTRIA)?;
@@ -82,69 +84,88 @@ impl MatchingScenario<'_> {
             let count = values.len();
             self.story.say(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
         }
+
         let refused = self.hubs.hub(FRANCE).command(&["match", "ask", HELD]).output()?;
-        let said = String::from_utf8_lossy(&refused.stderr);
-        ensure!(!refused.status.success() && said.contains("roster role"), "France can ask: {said}");
+        let stderr = String::from_utf8_lossy(&refused.stderr);
+        ensure!(!refused.status.success() && stderr.contains("roster role"), "France can ask: {stderr}");
         Ok(object)
     }
 
+    /// Queries all indicators from Austria, and checks that each matches at exactly the hubs that hold it.
     fn intersect(&self) -> Result<Query> {
         let file = self.directory.join("asked.txt");
         // Vary the spelling at a different period than the holders, to cover every combination.
-        let asked = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, it)| it.spelt(n / 6)));
-        std::fs::write(&file, asked.join("\n"))?;
+        let spellings = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.spelt(n / 6)));
+        std::fs::write(&file, spellings.join("\n"))?;
+
         let query = self.ask(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
         let query = query.expect("match", "EE match, LU match")?;
-        ensure!(query.values.len() == asked.len(), "{} values became {}", asked.len(), query.values.len());
+        ensure!(query.values.len() == spellings.len(), "{} values became {}", spellings.len(), query.values.len());
 
-        let held = HOLDERS.map(|(holder, step)| {
-            let values = self.held_by(step).flat_map(|it| it.host().into_iter().chain([it.plain.as_str()]));
-            (self.hubs.hub(holder).site.country.as_str(), BTreeSet::from_iter(values))
-        });
-        for ((indicator, spelling), result) in self.indicators.iter().zip(&asked).zip(&query.values) {
-            let has_it = held.iter().filter(|(_, values)| values.contains(indicator.plain.as_str()));
-            let expected = BTreeSet::from_iter(has_it.map(|(country, _)| *country));
+        for ((indicator, spelling), result) in self.indicators.iter().zip(&spellings).zip(&query.values) {
+            let expected = self.find_holders(&indicator.plain);
             let found = BTreeSet::from_iter(result.hubs.iter().map(|hub| hub.country.as_str()));
             let verdict = if expected.is_empty() { "no-match" } else { "match" };
             ensure!(found == expected && result.verdict == verdict, "`{spelling}` is at {expected:?}: {result:?}");
         }
+
         let nowhere = query.values.iter().filter(|value| value.hubs.is_empty()).count();
-        let counts = Vec::from_iter(query.hubs.iter().map(|it| format!("{} at {}", it.matches, it.hub.country)));
-        let count = asked.len();
+        let counts =
+            Vec::from_iter(query.hubs.iter().map(|answer| format!("{} at {}", answer.matches, answer.hub.country)));
+        let count = spellings.len();
         let counts = counts.join(", ");
         self.story.say(&format!("Of {count} values in three spellings: {counts}, and {nowhere} at neither."));
         Ok(query)
     }
 
+    /// Returns the countries that offer `value`, as an indicator or as the host of a URL.
+    fn find_holders(&self, value: &str) -> BTreeSet<&str> {
+        let mut countries = BTreeSet::new();
+        for (holder, stride) in HOLDERS {
+            if self.held_by(stride).any(|indicator| indicator.plain == value || indicator.host() == Some(value)) {
+                countries.insert(self.hubs.hub(holder).site.country.as_str());
+            }
+        }
+        countries
+    }
+
+    /// Checks that no other hub can find a queried value or the query's reason, on its disk or in the query that it
+    /// decrypts.
     fn search_holders(&self, query: &Query) -> Result<()> {
         let needles = self.directory.join("needles.txt");
-        let spellings = self.indicators.iter().flat_map(|it| [0, 1, 2].map(|way| it.spelt(way)));
+        let spellings = self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spelt(variant)));
         std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
-        let files_with_any = |path: &Path| -> Result<String> {
-            let mut grep = Command::new("grep");
-            // A running hub replaces files, which grep reports with 2.
-            let found = run_program(grep.env("LC_ALL", "C").args(["-rlsFf"]).arg(&needles).arg(path), &[0, 1, 2])?;
-            Ok(String::from_utf8_lossy(&found.stdout).into_owned())
-        };
-        ensure!(!files_with_any(&self.directory.join("asked.txt"))?.is_empty(), "the search finds nothing at all");
 
+        // Positive controls: both searches must find the values on the asker's side.
+        ensure!(
+            !find_files_with_any(&needles, &self.directory.join("asked.txt"))?.is_empty(),
+            "the search finds nothing at all"
+        );
         let unheld = query.values.iter().find(|value| value.hubs.is_empty()).context("every value is held")?;
         ensure!(places_of(self.hubs.hub(AUSTRIA), &unheld.value)? > 0, "`subject find` misses the asker's own query");
+
         let mut elements = BTreeSet::new();
         for hub in self.hubs.network.hubs().skip(1) {
             let name = &hub.site.name;
-            let files = files_with_any(&hub.site.directory)?;
+            let files = find_files_with_any(&needles, &hub.site.directory)?;
             ensure!(files.is_empty(), "{name} has an asked value in {files}");
             ensure!(places_of(hub, &unheld.value)? == 0, "`subject find` finds an asked value at {name}");
+
             // The query as the hub decrypts it.
             let stored = hub.show(&query.id)?.map(|shown| shown.native);
             ensure!(stored.is_some() == (hub.site.country != "FR"), "{name} has the query: {}", stored.is_some());
             let Some(stored) = stored else { continue };
+
             let known = self.directory.join(format!("known-{}.txt", hub.site.country));
             std::fs::write(&known, stored.to_string() + &hub.text(&["match", "list"])?)?;
-            ensure!(files_with_any(&known)?.is_empty(), "{name} can read an asked value: {}", known.display());
+            ensure!(
+                find_files_with_any(&needles, &known)?.is_empty(),
+                "{name} can read an asked value: {}",
+                known.display()
+            );
             elements.extend(stored["elements"].as_array().into_iter().flatten().map(Value::to_string));
         }
+
         ensure!(elements.len() == 1_024, "the query has {} different elements", elements.len());
         self.story.say(
             "No spelling of any value, and not the reason, is in a file or the service log of another hub. The query that the \
@@ -153,13 +174,17 @@ impl MatchingScenario<'_> {
         Ok(())
     }
 
+    /// Reveals one of two queried values to Estonia, and checks that Estonia learns only that one, and Luxembourg
+    /// does not.
     fn reveal(&mut self, object: &str) -> Result<()> {
         let query = self.ask(AUSTRIA, &["QUIET-relay[.]example.org", UNHELD, WAIT])?;
         let query = query.expect("match", "EE match, LU no-match")?;
+
         let austria = self.hubs.hub(AUSTRIA);
         let estonia = self.hubs.hub(ESTONIA);
         self.story.quote(&austria.text(&["match", "show", &query.id])?);
         ensure!(!estonia.text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
+
         austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
         self.hubs.network.wait(ESTONIA, "the revealed value", DEADLINE, |hub| {
             let list: Value = hub.ask(&["match", "list"])?;
@@ -170,6 +195,7 @@ impl MatchingScenario<'_> {
             Ok(Some(()))
         })?;
         self.story.quote(&estonia.text(&["match", "list"])?);
+
         self.hubs.network.wait_until_equal()?;
         ensure!(places_of(estonia, UNHELD)? == 0, "Estonia has the other value too");
         ensure!(places_of(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
@@ -184,25 +210,30 @@ impl MatchingScenario<'_> {
         Ok(())
     }
 
+    /// Checks that a result stays unknown while Estonia is stopped, or while its operator has not decided on the
+    /// query.
     fn approve(&mut self) -> Result<()> {
         let austria = self.hubs.hub(AUSTRIA);
         let estonia = self.hubs.hub(ESTONIA);
         // A value of Estonia alone.
         let value = self.indicators[3].plain.clone();
-        let later = |query: &Query| matching::query(austria, &["show", &query.id, WAIT]);
+        let wait_for_result = |query: &Query| matching::query(austria, &["show", &query.id, WAIT]);
+
         self.hubs.network.stop(ESTONIA)?;
         let query = self.ask(AUSTRIA, &[&value, "--wait=0"])?;
         eventually("Luxembourg's answer", DEADLINE, || {
             matching::query(austria, &["show", &query.id])?.expect("unknown", "EE waiting, LU no-match").map(Some)
         })?;
         self.hubs.network.restart(ESTONIA)?;
-        later(&query)?.expect("match", "EE match, LU no-match")?;
+        wait_for_result(&query)?.expect("match", "EE match, LU no-match")?;
         self.story.say("While Estonia is stopped the result is unknown; it answers when it returns.");
 
+        // From here on, Estonia's operator decides on each query.
         estonia.site.append_config("answer = \"ask\"")?;
         self.hubs.reconfigure(ESTONIA)?;
         matching::refresh(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
-        for (decision, verdict, said) in
+
+        for (decision, verdict, answers) in
             [("approve", "match", "EE match"), ("refuse", "unknown", "EE refused declined")]
         {
             let query = self.ask(AUSTRIA, &[&value, "--to=EE", "--wait=0"])?;
@@ -211,8 +242,9 @@ impl MatchingScenario<'_> {
                 Ok((first["id"] == query.id && first["state"] == "waiting").then_some(()))
             })?;
             matching::query(austria, &["show", &query.id])?.expect("unknown", "EE waiting")?;
+
             self.story.quote(&estonia.text(&["match", decision, &query.id])?);
-            later(&query)?.expect(verdict, said)?;
+            wait_for_result(&query)?.expect(verdict, answers)?;
         }
         Ok(())
     }
@@ -224,10 +256,12 @@ impl MatchingScenario<'_> {
             let now = jiff::Timestamp::now().as_second().unsigned_abs();
             Ok((86_400 - now % 86_400 > MARGIN.as_secs()).then_some(()))
         })?;
+
         let value = self.indicators[0].plain.clone();
         let question = [value.as_str(), "--to=LU", WAIT];
         self.ask(ESTONIA, &question)?.expect("match", "LU match")?;
         self.ask(ESTONIA, &question)?.expect("unknown", "LU refused quota")?;
+
         self.hubs.network.kill(LUXEMBOURG)?;
         self.hubs.network.restart(LUXEMBOURG)?;
         self.ask(ESTONIA, &question)?.expect("unknown", "LU refused quota")?;
@@ -237,9 +271,11 @@ impl MatchingScenario<'_> {
         Ok(())
     }
 
+    /// Checks that the auditor sees who queried whom and how often, but no value and no reason.
     fn audit(&mut self, query: &Query) -> Result<()> {
         let bundles = self.hubs.export("bundles")?;
         let verdict = self.hubs.verify(&bundles, &[])?.verdict;
+
         let ask = |question: &[&str]| audit::ask(self.hubs.programs, &bundles, &self.hubs.id, question);
         let listed = ask(&["matches", "--json"])?;
         let queries = audit::rows(&listed, &["message", "asker", "holder", "size", "object"])?;
@@ -249,16 +285,27 @@ impl MatchingScenario<'_> {
                 "unexpected output: {queries:?}"
             );
         }
+
         let messages = audit::rows(&listed, &["message", "asker", "holder"])?;
         let count = |message: &str| messages.iter().filter(|listed| *listed == message).count();
         let counts = ["query EE LU", "answer EE LU", "refusal EE LU", "refusal AT EE"].map(count);
         ensure!(counts == [3, 1, 2, 1], "unexpected output: {messages:?}");
-        let mut values = self.indicators.iter().map(|it| it.plain.as_str()).chain([HELD, UNHELD, REASON]);
+
+        let mut values = self.indicators.iter().map(|indicator| indicator.plain.as_str()).chain([HELD, UNHELD, REASON]);
         ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
+
         self.story.quote(audit::without_evidence(&ask(&["matches", "--daily"])?));
         self.story.say(&format!("The bundles are {verdict}."));
         Ok(())
     }
+}
+
+/// Lists the files under `path` that contain a line of the file `needles`.
+fn find_files_with_any(needles: &Path, path: &Path) -> Result<String> {
+    let mut grep = Command::new("grep");
+    // A running hub replaces files, which grep reports with 2.
+    let output = run_program(grep.env("LC_ALL", "C").args(["-rlsFf"]).arg(needles).arg(path), &[0, 1, 2])?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Counts the objects and queue items in which `cresset subject find` finds a value.

@@ -66,10 +66,14 @@ pub(super) struct TestAccountCredentials {
 /// Adds an account, and returns its description for the client script.
 pub(super) fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
     let added = add_account(hub, name, options)?;
+
     let sees_secret = sees.contains(&"strict");
     let mut hidden: Vec<String> =
         fixture::LAYERS.iter().filter(|layer| !sees.contains(layer)).map(|layer| fixture::layer_value(layer)).collect();
-    hidden.extend((!sees_secret).then(|| fixture::SECRET_TITLE.to_owned()));
+    if !sees_secret {
+        hidden.push(fixture::SECRET_TITLE.to_owned());
+    }
+
     let mut values: Vec<String> = sees.iter().map(|layer| fixture::layer_value(layer)).collect();
     values.sort();
     Ok(json!({

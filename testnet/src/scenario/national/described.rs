@@ -48,27 +48,26 @@ def locked_parse(*args: object, **options: object) -> ast.AST:
 ast.parse = locked_parse
 ";
 
+/// Runs Schemathesis against the hub as each kind of account, and fails unless it passes with enough generated
+/// calls.
 pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
     let runtime = Runtime::new()?;
-    let report = directory.join("described.json");
+    let report_file = directory.join("described.json");
     std::fs::write(directory.join("hooks.py"), HOOKS)?;
+
     let mut cases = 0;
     for (name, options, phases) in CALLERS {
         let client = Client::with(hub, name, options)?;
+
+        // The routes that can revoke the caller's key get a run of their own, after the others.
         for filter in ["--exclude-path-regex", "--include-path-regex"] {
             let status =
                 runtime.block_on(async { client.request(Method::GET, "accounts/assets").send().await })?.status();
             let is_valid = status.is_success() || status == StatusCode::TOO_MANY_REQUESTS;
             ensure!(is_valid, "the key of {name} gets {status}, so the calls with it test little");
-            let mut command = Command::new(python.with_file_name("schemathesis"));
+
+            let mut command = build_command(python, hub, &client, filter, phases, &report_file);
             command.current_dir(directory).env("SCHEMATHESIS_HOOKS", "hooks");
-            command.arg("run").arg(format!("{}/openapi.json", client.url)).args([filter, REVOKING_PATHS]);
-            command.args(["--header", &format!("Authorization: {}", client.key), "--checks", CHECKS]);
-            command.arg("--tls-verify").arg(hub.site.certificate());
-            command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
-            command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
-            command.args(["--report", "json", "--report-json-path"]).arg(&report);
-            command.args(["--request-timeout", REQUEST_TIMEOUT_SECONDS]);
             let output = output_within(&mut command, RUN_DEADLINE).context("cannot run Schemathesis")?;
             ensure!(
                 output.status.success(),
@@ -76,13 +75,28 @@ pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory
                 String::from_utf8_lossy(&output.stdout),
                 String::from_utf8_lossy(&output.stderr)
             );
-            let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
+
+            let report: Value = serde_json::from_slice(&std::fs::read(&report_file)?)?;
             cases += count(&report).context("the report does not say how many calls there were")?;
         }
     }
+
     ensure!(cases >= CASES_MIN, "only {cases} calls");
     story.say(&format!("{cases} calls: no failure of the server, and every answer as described."));
     Ok(())
+}
+
+/// Builds the command line of one run. `filter` is the option that includes or excludes [`REVOKING_PATHS`].
+fn build_command(python: &Path, hub: &Hub<'_>, client: &Client, filter: &str, phases: &str, report: &Path) -> Command {
+    let mut command = Command::new(python.with_file_name("schemathesis"));
+    command.arg("run").arg(format!("{}/openapi.json", client.url)).args([filter, REVOKING_PATHS]);
+    command.args(["--header", &format!("Authorization: {}", client.key), "--checks", CHECKS]);
+    command.arg("--tls-verify").arg(hub.site.certificate());
+    command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
+    command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
+    command.args(["--report", "json", "--report-json-path"]).arg(report);
+    command.args(["--request-timeout", REQUEST_TIMEOUT_SECONDS]);
+    command
 }
 
 fn count(report: &Value) -> Option<u64> {

@@ -13,16 +13,16 @@ const COLLECTS: (&str, &str) = ("intelmq_collects.py", include_str!("../../../cl
 const EXCHANGES: (&str, &str) = ("intelmq_exchanges.py", include_str!("../../../clients/intelmq_exchanges.py"));
 
 /// Sends at the client's hub and collects at the other, which has published the event of all layers.
-pub(super) fn exchange(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn exchange(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
     let sender = add_account(&client.hub, "output@hub.example", "--kind organisation --publishes")?;
-    let collector = add_account(elsewhere, "collector@other.example", "--kind organisation --read-only")?;
-    let (url, ca) = national_side(elsewhere);
-    let other = json!({ "url": url, "ca": ca, "key": collector.key, "country": elsewhere.site.country });
+    let collector = add_account(other_hub, "collector@other.example", "--kind organisation --read-only")?;
+    let (url, ca) = national_side(other_hub);
+    let other = json!({ "url": url, "ca": ca, "key": collector.key, "country": other_hub.site.country });
     let plan = json!({ "key": sender.key, "other": other, "value": fixture::layer_value("green") });
-    let done: CollectorScriptOutput = client.run(EXCHANGES, plan)?;
+    let output: CollectorScriptOutput = client.run(EXCHANGES, plan)?;
     story.say(&format!(
         "{} of 5 events arrived, each once: two attackers, and a victim of that country.",
-        done.collected
+        output.collected
     ));
     Ok(())
 }
@@ -36,8 +36,8 @@ pub(super) fn collect(story: &StepReporter, client: &PythonClientRunner<'_>, eve
         "event": events.layered,
         "values": [fixture::layer_value("green"), fixture::layer_value("strict")],
     });
-    let done: CollectorScriptOutput = client.run(COLLECTS, plan)?;
-    ensure!(done.collected == 1, "{} events were collected", done.collected);
+    let output: CollectorScriptOutput = client.run(COLLECTS, plan)?;
+    ensure!(output.collected == 1, "{} events were collected", output.collected);
     story.say("It found what an analyst had tagged for it, and tagged it as done. Nobody else sees these tags.");
     Ok(())
 }

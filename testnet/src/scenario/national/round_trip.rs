@@ -28,6 +28,7 @@ pub(super) fn compare(story: &StepReporter, client: &PythonClientRunner<'_>, els
     if !corpus.is_dir() {
         return skipped("the shared corpus", "data");
     }
+
     let server = |hub: &Hub<'_>, options: &str| -> Result<Value> {
         let (url, ca) = national_side(hub);
         let added = add_account(hub, "round-trip.example", options)?;
@@ -35,6 +36,7 @@ pub(super) fn compare(story: &StepReporter, client: &PythonClientRunner<'_>, els
     };
     let writer = server(&client.hub, "--kind organisation --publishes")?;
     let reader = server(elsewhere, "--kind organisation")?;
+
     let RoundTripScriptOutput { events, values } =
         client.run(PROGRAM, json!({ "corpus": corpus, "writer": writer, "reader": reader }))?;
     ensure!(events == EVENTS, "{events} events came through, and the corpus has {EVENTS}");

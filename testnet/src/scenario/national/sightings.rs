@@ -44,15 +44,20 @@ struct SightingScriptOutput {
     seconds: f64,
 }
 
+/// Reports sightings of `event` with PyMISP, checks that they reach its `owner`, and loads the exported rules in
+/// Suricata.
 pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, owner: &Hub<'_>, event: &str) -> Result<()> {
     publish_detected(client)?;
+
     let analyst = add_account(&client.hub, "sensors@hub.example", "--kind organisation")?;
     let outsider = add_outsider(&client.hub)?;
     let (url, ca) = national_side(owner);
     let reader = add_account(owner, "sensors@other.example", "--kind person")?;
+
+    // The script checks who sees the sightings, and saves the hub's rules in this file.
     let rules = client.directory.join("cresset.rules");
     let value = fixture::layer_value;
-    let done: SightingScriptOutput = client.run(
+    let output: SightingScriptOutput = client.run(
         PROGRAM,
         json!({
             "analyst": analyst.key,
@@ -69,8 +74,9 @@ pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, owner:
     )?;
     story.say(&format!(
         "The sightings reached the event's owner in {:.0} s, and no unauthorised account.",
-        done.seconds
+        output.seconds
     ));
+
     check_rules(story, &rules, client.directory)
 }
 
@@ -103,6 +109,7 @@ fn check_rules(story: &StepReporter, rules: &Path, directory: &Path) -> Result<(
     let text = std::fs::read_to_string(rules)?;
     let count = text.lines().filter(|line| line.starts_with("alert ")).count();
     ensure!(count == RULES, "{count} rules instead of {RULES}:\n{text}");
+
     if Command::new(SURICATA).arg("-V").output().is_err() {
         return skipped("Suricata (Debian package `suricata`)", SURICATA);
     }

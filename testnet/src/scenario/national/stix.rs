@@ -26,6 +26,7 @@ pub(super) fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events
     if !schemas.is_dir() {
         return skipped("the schemas of STIX 2.1", "data");
     }
+
     let accounts = READERS.iter().map(|(name, options, sees)| account(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
@@ -33,6 +34,7 @@ pub(super) fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events
         "values": fixture::LAYERS.map(fixture::layer_value),
         "schemas": schemas,
     });
+
     let StixScriptOutput { accounts, objects } = client.run(READS, plan)?;
     ensure!(accounts == READERS.len() && objects > 0, "{accounts} accounts read {objects} objects");
     story

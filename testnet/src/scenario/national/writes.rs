@@ -49,11 +49,11 @@ pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, elsewh
 }
 
 fn work(client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>, stranger: &TestAccountCredentials) -> Result<()> {
-    let writes = add_account(&client.hub, "writer@hub.example", "--kind person --publishes")?;
-    let there = add_account(elsewhere, "writer@other.example", "--kind person")?;
+    let writer = add_account(&client.hub, "writer@hub.example", "--kind person --publishes")?;
+    let remote_reader = add_account(elsewhere, "writer@other.example", "--kind person")?;
     let (url, ca) = national_side(elsewhere);
-    let reader = json!({ "url": url, "ca": ca, "key": there.key, "country": elsewhere.site.country });
-    let plan = json!({ "does": "works", "key": writes.key, "stranger_key": stranger.key, "reader": reader });
+    let reader = json!({ "url": url, "ca": ca, "key": remote_reader.key, "country": elsewhere.site.country });
+    let plan = json!({ "does": "works", "key": writer.key, "stranger_key": stranger.key, "reader": reader });
     client.run::<WriteScriptOutput>(WRITES, plan).map(drop)
 }
 
@@ -64,6 +64,7 @@ fn contribute(
 ) -> Result<()> {
     let plan = |does: &str, event: Value| json!({ "does": does, "key": constituent.key, "event": event });
     let WriteScriptOutput { event } = client.run(WRITES, plan("contributes", Value::Null))?;
+
     let output = client.hub.run(&["--json", "contribution", "list"], &[0])?;
     let waiting: ContributionListOutput = serde_json::from_slice(&output.stdout).context("no list of contributions")?;
     let [contribution] = waiting.contributions.as_slice() else { anyhow::bail!("{waiting:?} instead of one") };
@@ -71,6 +72,7 @@ fn contribute(
         (contribution.event.as_str(), contribution.organisation.as_str()) == (&event, CONSTITUENT),
         "{contribution:?}"
     );
+
     client.hub.run(&["contribution", "publish", &contribution.id.to_string()], &[0])?;
     eventually("the contribution to arrive", ARRIVAL_DEADLINE, || Ok(elsewhere.show(&event)?.map(drop)))?;
     client.run::<WriteScriptOutput>(WRITES, plan("hears", json!(event))).map(drop)

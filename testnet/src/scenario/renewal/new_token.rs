@@ -19,32 +19,41 @@ impl RenewalScenario<'_> {
         runtime: &tokio::runtime::Runtime,
     ) -> Result<ClientObservations> {
         let site = &self.topology.hubs[AUSTRIA];
-        let second = self.topology.root.join(TOKEN_LABEL);
-        make_token_folder(&second)?;
-        token::create(self.programs, &second, TOKEN_LABEL)?;
-        let before = std::fs::read_to_string(site.config())?;
-        let keys = format!("\n[keys]\n{}", keystore_toml(&second, &self.programs.softtoken, TOKEN_LABEL));
-        self.restart_with(network, &[&site.directory, &second], &(before.replace("[keys]", "[former_keys]") + &keys))?;
+        let new_token = self.topology.root.join(TOKEN_LABEL);
+        make_token_folder(&new_token)?;
+        token::create(self.programs, &new_token, TOKEN_LABEL)?;
 
+        // Both tokens are attached: the old one as `[former_keys]`, the new one as `[keys]`.
+        let old_config = std::fs::read_to_string(site.config())?;
+        let keys = format!("\n[keys]\n{}", keystore_toml(&new_token, &self.programs.softtoken, TOKEN_LABEL));
+        self.restart_with(
+            network,
+            &[&site.directory, &new_token],
+            &(old_config.replace("[keys]", "[former_keys]") + &keys),
+        )?;
+
+        // Each rotation creates its key on the new token, while clients publish.
         let clients = Clients::start(runtime.handle(), site, "new-token", Box::new(|| 0));
         more_objects(&clients)?;
         let in_use = said(&network.hub(AUSTRIA), IN_USE)?;
-        for (keys, sign) in [LOG_KEYS, AUTHENTICATION, ("tls", NEW_CERTIFICATE)] {
-            self.change(network, keys, sign)?;
+        for (kind, end_message) in [LOG_KEYS, AUTHENTICATION, ("tls", NEW_CERTIFICATE)] {
+            self.change(network, kind, end_message)?;
         }
         self.drop_old_tls_key(network, in_use + 1)?;
+
         network.wait(AUSTRIA, "the old token to be free", CHANGE_DEADLINE, |hub| {
             let doctor = hub.run(&["doctor"], &[0, 1])?;
             Ok((doctor.status.success() && String::from_utf8_lossy(&doctor.stdout).contains(NOT_NEEDED)).then_some(()))
         })?;
         more_objects(&clients)?;
-        let heard = undisturbed(story, clients.end(runtime.handle())?)?;
+        let observations = undisturbed(story, clients.end(runtime.handle())?)?;
 
-        let (head, rest) = before.split_once("[keys]").context("a configuration without keys")?;
+        // Cut the old token's section out of the configuration.
+        let (head, rest) = old_config.split_once("[keys]").context("a configuration without keys")?;
         let rest = rest.split_once("\n[").map_or("", |(_, rest)| rest);
-        self.restart_with(network, &[&second], &format!("{head}[{rest}{keys}"))?;
+        self.restart_with(network, &[&new_token], &format!("{head}[{rest}{keys}"))?;
         story.say("Without the old token the hub starts, connects and signs.");
-        Ok(heard)
+        Ok(observations)
     }
 
     fn restart_with(&self, network: &mut Network<'_>, tokens: &[&Path], config: &str) -> Result<()> {

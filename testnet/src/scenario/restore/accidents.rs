@@ -59,8 +59,8 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         let story = self.story;
         story.step(title, || {
             for (round, &victim) in (1..).zip(victims) {
-                let what = accident(self, victim)?;
-                story.table(&[vec![format!("{round:>3}"), self.topology.hubs[victim].name.clone(), what]]);
+                let summary = accident(self, victim)?;
+                story.table(&[vec![format!("{round:>3}"), self.topology.hubs[victim].name.clone(), summary]]);
             }
             Ok(())
         })
@@ -80,18 +80,21 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         let backup = self.backup(victim)?;
         let before = self.publish(victim)?;
         self.network.wait_until_equal()?;
+
         self.network.kill(victim)?;
         restore(&backup.join("data"), &self.topology.hubs[victim].data())?;
         disk::remove(&backup)?;
+
         let began = Instant::now();
         self.network.restart(victim)?;
         self.network.wait_until_connected()?;
-        let back = began.elapsed();
+        let downtime = began.elapsed();
+
         self.check(victim, &before)?;
         Ok(format!(
             "recovered {} newer leaves; signing again after {:.1} s",
             before.leaf_hashes().len(),
-            back.as_secs_f64()
+            downtime.as_secs_f64()
         ))
     }
 
@@ -100,9 +103,9 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         let began = Instant::now();
         self.network.crash_all()?;
         self.network.wait_until_connected()?;
-        let back = began.elapsed();
+        let downtime = began.elapsed();
         self.check(victim, &before)?;
-        Ok(format!("published last; all sign again after {:.1} s", back.as_secs_f64()))
+        Ok(format!("published last; all sign again after {:.1} s", downtime.as_secs_f64()))
     }
 
     /// Stops a hub, copies its directory with keys and data, starts it again.
@@ -128,9 +131,9 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         crash::check_promises(self.network, victim, &after)
     }
 
-    pub(super) fn name(&mut self, what: &str) -> String {
+    pub(super) fn name(&mut self, prefix: &str) -> String {
         self.names += 1;
-        format!("{what}-{}", self.names)
+        format!("{prefix}-{}", self.names)
     }
 }
 

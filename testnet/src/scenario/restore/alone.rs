@@ -18,17 +18,20 @@ pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology
     story.step("A hub that is alone crashes", || {
         let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
+
         let hub = network.hub(0);
         for _ in 0..rounds {
             let before = hub.leaves(&hub.site.country)?;
             network.kill(0)?;
             network.restart(0)?;
+
             network.wait(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
                 let signed = hub.status()?.signed_size;
                 Ok((signed > before.len() as u64).then_some(()))
             })?;
             ensure!(hub.leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
         }
+
         story.say(&format!("{rounds} times: the log is as it was, and goes on."));
         network.stop_all()
     })

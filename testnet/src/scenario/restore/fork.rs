@@ -17,6 +17,8 @@ const VICTIM: usize = 0;
 /// Timeout for an isolated hub's start-up check, for fork detection, and for republishing.
 const DEADLINE: Duration = Duration::from_secs(90);
 
+/// Forks one hub's log `rounds` times, and checks each time that the hub continues in a new generation and loses no
+/// object.
 pub(super) fn run(
     story: &StepReporter,
     programs: &Programs,
@@ -31,35 +33,44 @@ pub(super) fn run(
             "{name} is restored from a backup, fence included, while no other hub is reachable: the one thing that the guide \
              forbids. It signs on, and publishes. Then the others are back."
         ));
+
         for round in 1..=rounds as u64 {
             let orphaned = fork(topology, network, round)?;
-            let back = way_back::by_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
-            for object in &orphaned.objects {
-                for n in 0..topology.hubs.len() {
-                    network.wait(n, "what was published on the fork", DEADLINE, |hub| {
-                        Ok(hub.show(&object.uuid)?.map(drop))
-                    })?;
-                }
-            }
+            let recovery = way_back::by_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
+            wait_until_everywhere(network, &orphaned)?;
+
+            // The new generation must survive the loss of the data directory too.
             let after = publish(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
             crash::check_promises(network, VICTIM, &after)?;
             lose_everything(topology, network)?;
             crash::check_promises(network, VICTIM, &after)?;
+
             // Publishing recreates the fence, without which an isolated hub never signs.
             publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
+
             story.table(&[vec![
                 format!("{round:>3}"),
                 name.clone(),
                 format!(
                     "continues as {} after {:.0} s; objects from the forked branch are republished, and a lost directory is \
                      recovered",
-                    back.origin,
-                    back.took.as_secs_f64()
+                    recovery.origin,
+                    recovery.took.as_secs_f64()
                 ),
             ]]);
         }
         Ok(())
     })
+}
+
+fn wait_until_everywhere(network: &mut Network<'_>, orphaned: &crash::AcknowledgedPublishes) -> Result<()> {
+    let hub_count = network.hubs().count();
+    for object in &orphaned.objects {
+        for n in 0..hub_count {
+            network.wait(n, "what was published on the fork", DEADLINE, |hub| Ok(hub.show(&object.uuid)?.map(drop)))?;
+        }
+    }
+    Ok(())
 }
 
 /// Recovers with the original recovery file and welcome bundle, which know only the first log generation.
@@ -80,13 +91,18 @@ fn fork(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<cr
     disk::copy(&data, &backup)?;
     network.restart(VICTIM)?;
     network.wait_until_connected()?;
+
+    // The peers get one branch.
     publish(network, VICTIM, &topology.root, &format!("before-fork-{round}"))?;
     network.wait_until_equal()?;
+
+    // With no peer to tell it of that branch, the restored hub signs another.
     network.stop_all()?;
     disk::restore(&backup, &data)?;
     network.restart(VICTIM)?;
     network.wait(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))?;
     let orphaned = publish(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
+
     (0..topology.hubs.len()).filter(|n| *n != VICTIM).try_for_each(|n| network.restart(n))?;
     network.wait(VICTIM, "the contradiction to be noticed", DEADLINE, |hub| {
         ensure!(hub.status()?.gate != "open", "it still signs");

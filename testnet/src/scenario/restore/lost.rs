@@ -38,22 +38,29 @@ impl RestoreScenario<'_, '_, '_> {
         })
     }
 
-    pub(super) fn deleted(&mut self, victim: usize, kept: &BackedUpPublishes) -> Result<String> {
+    /// Deletes a hub's data directory, recovers it, and checks that no acknowledged object is lost. Returns a line
+    /// for the report.
+    pub(super) fn deleted(&mut self, victim: usize, backed_up: &BackedUpPublishes) -> Result<String> {
         let before = self.publish(victim)?;
         self.network.wait_until_equal()?;
+
         self.network.kill(victim)?;
         disk::remove(&self.topology.hubs[victim].data())?;
         let began = Instant::now();
         let recovered = self.network.hub(victim).recover()?;
-        let took = began.elapsed();
+        let elapsed = began.elapsed();
+
+        // Only openings that are newer than the last backup may be missing.
         let openings = &recovered.openings;
-        if let Some((first, _)) = openings.missing.iter().find(|(first, _)| *first < kept.leaves) {
-            bail!("the opening of leaf {first} is not back, though backups cover {} leaves", kept.leaves);
+        if let Some((first, _)) = openings.missing.iter().find(|(first, _)| *first < backed_up.leaves) {
+            bail!("the opening of leaf {first} is not back, though backups cover {} leaves", backed_up.leaves);
         }
+
         self.network.restart(victim)?;
         self.network.wait_until_connected()?;
         self.check(victim, &before)?;
-        crash::check_promises(self.network, victim, &kept.objects)?;
+        crash::check_promises(self.network, victim, &backed_up.objects)?;
+
         Ok(format!(
             "{} leaves, {} of {} private openings from {} backups and {} published views are back after {:.1} s; {} views are \
              nowhere",
@@ -62,7 +69,7 @@ impl RestoreScenario<'_, '_, '_> {
             openings.private,
             openings.backups,
             recovered.envelopes.back,
-            took.as_secs_f64(),
+            elapsed.as_secs_f64(),
             recovered.envelopes.missing
         ))
     }

@@ -62,6 +62,7 @@ pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreSce
     let wanted = |part: &RestoreScenarioPart| only.is_empty() || only.contains(part);
     let create = |hubs| Topology::create(&directory.join(format!("of-{hubs}")), hubs, OFFICERS);
     println!("Restore: hubs lose disks, fences and directories, {rounds} times each (seed {seed}).");
+
     let parts: Vec<RestoreScenarioPart> = RestoreScenarioPart::OF_THREE_HUBS.into_iter().filter(wanted).collect();
     if !parts.is_empty() {
         three_hubs(&story, &programs, &create(3)?, &parts, rounds, seed)?;
@@ -72,10 +73,12 @@ pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreSce
     if wanted(&RestoreScenarioPart::OneHub) {
         alone::run(&story, &programs, &create(1)?, rounds)?;
     }
+
     story.say(&format!("All of it took {:.0} s.", story.seconds()));
     Ok(())
 }
 
+/// Founds a consortium of three hubs, and applies each failure in `parts` to it `rounds` times.
 fn three_hubs(
     story: &StepReporter,
     programs: &Programs,
@@ -88,29 +91,33 @@ fn three_hubs(
     let clock = ShiftedClock::early_in_a_slot(&topology.root)?;
     programs.clock = Some(clock.clone());
     let programs = &programs;
+
     let founded = founding::found(story, programs, topology, None)?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
-    let mut accidents = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
+
+    let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     for part in parts {
         match part {
-            RestoreScenarioPart::Database => accidents.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?,
-            RestoreScenarioPart::Directory => accidents.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?,
+            RestoreScenarioPart::Database => scenario.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?,
+            RestoreScenarioPart::Directory => scenario.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?,
             RestoreScenarioPart::SecondNode => {
-                accidents.each("A second node has the same keys", rounds, RestoreScenario::second_node)?
+                scenario.each("A second node has the same keys", rounds, RestoreScenario::second_node)?
             }
-            RestoreScenarioPart::Everybody => accidents.each(EVERYBODY, rounds, RestoreScenario::everybody)?,
+            RestoreScenarioPart::Everybody => scenario.each(EVERYBODY, rounds, RestoreScenario::everybody)?,
             RestoreScenarioPart::Deleted => {
                 // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
                 let victims = vec![LOSER; rounds];
-                let kept = accidents.wait_for_backup(LOSER, &clock)?;
-                accidents.to(&victims, "A data directory is deleted", |accidents, victim| {
-                    accidents.deleted(victim, &kept)
+                let backed_up = scenario.wait_for_backup(LOSER, &clock)?;
+                scenario.to(&victims, "A data directory is deleted", |scenario, victim| {
+                    scenario.deleted(victim, &backed_up)
                 })?;
             }
             RestoreScenarioPart::Fork | RestoreScenarioPart::TwoHubs | RestoreScenarioPart::OneHub => {}
         }
     }
+
+    // The fork comes after this check, because it signs two roots for one size on purpose.
     one_root_per_size(story, &network, topology)?;
     if parts.contains(&RestoreScenarioPart::Fork) {
         fork::run(story, programs, topology, &mut network, &founded.consortium, rounds)?;
@@ -122,10 +129,12 @@ fn two_hubs(story: &StepReporter, programs: &Programs, topology: &Topology, roun
     founding::found(story, programs, topology, None)?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
-    let mut accidents = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
-    accidents.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?;
-    accidents.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?;
-    accidents.each(EVERYBODY, rounds, RestoreScenario::everybody)?;
+
+    let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
+    scenario.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?;
+    scenario.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?;
+    scenario.each(EVERYBODY, rounds, RestoreScenario::everybody)?;
+
     one_root_per_size(story, &network, topology)?;
     network.stop_all()
 }
@@ -142,6 +151,7 @@ fn one_root_per_size(story: &StepReporter, network: &Network<'_>, topology: &Top
             hub.export(&bundle)?;
             bundles.push(bundle);
         }
+
         let roots = audit::roots_by_size(&bundles)?;
         if let Some(((origin, size), found)) = roots.iter().find(|(_, found)| found.len() > 1) {
             bail!("{origin} has {} roots for size {size}", found.len());

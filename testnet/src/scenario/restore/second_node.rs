@@ -17,35 +17,39 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const NOTICED: &str = "another node is connected with this hub's keys";
 
 impl RestoreScenario<'_, '_, '_> {
-    /// The second node waits, and takes over when the first is killed. Then the first returns.
+    /// Starts a copy of a running hub, and checks that it signs only once the first node is killed. Returns a line
+    /// for the report.
     pub(super) fn second_node(&mut self, victim: usize) -> Result<String> {
         let backup = self.backup(victim)?;
         let mut published = self.publish(victim)?;
         self.network.wait_until_equal()?;
+
+        // While both run, the second node must wait, and the first must go on publishing.
         let site = self.twin(victim, &backup)?;
         let topology = Topology { hubs: vec![site], ..self.topology.clone() };
         let began = Instant::now();
         let mut second = Network::start(self.programs, &topology, DaemonLifetime::Story)?;
         wait_for_gate(&mut second, |gate| gate.contains(NOTICED))?;
-        let noticed = began.elapsed();
+        let time_to_notice = began.elapsed();
         published.objects.extend(self.publish(victim)?.objects);
 
         self.network.kill(victim)?;
         let began = Instant::now();
         wait_for_gate(&mut second, |gate| gate == "open")?;
-        let took_over = began.elapsed();
+        let time_to_take_over = began.elapsed();
         let name = self.name("second");
         published.objects.extend(publish(&second, 0, &self.topology.root, &name)?.objects);
         second.stop_all()?;
         disk::remove(&topology.hubs[0].directory)?;
 
+        // The first node returns, and must have what the second published.
         self.network.restart(victim)?;
         self.network.wait_until_connected()?;
         self.check(victim, &published)?;
         Ok(format!(
             "the second knew after {:.1} s that it must not sign, and went on {:.1} s after the first was killed",
-            noticed.as_secs_f64(),
-            took_over.as_secs_f64()
+            time_to_notice.as_secs_f64(),
+            time_to_take_over.as_secs_f64()
         ))
     }
 
@@ -59,10 +63,10 @@ impl RestoreScenario<'_, '_, '_> {
     }
 }
 
-fn wait_for_gate(second: &mut Network<'_>, is_it: impl Fn(&str) -> bool) -> Result<()> {
+fn wait_for_gate(second: &mut Network<'_>, is_expected: impl Fn(&str) -> bool) -> Result<()> {
     second.wait(0, "the second node to find its place", DEADLINE, |hub| {
         let gate = hub.status()?.gate;
-        ensure!(is_it(&gate), "unexpected output: {gate}");
+        ensure!(is_expected(&gate), "unexpected output: {gate}");
         Ok(Some(()))
     })
 }

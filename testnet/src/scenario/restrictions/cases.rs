@@ -101,10 +101,13 @@ pub(super) fn suspension() -> Vec<RestrictionCase> {
     vec![RestrictionCase::new("roster import suspension", Prints("peers", "suspended")).survives(Everything)]
 }
 
+/// The cases of commands that withdraw, erase, hold or restrict objects.
 fn objects() -> Vec<RestrictionCase> {
     let withdraw = |sample, class: &str| {
         RestrictionCase::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample)).of_sample(sample)
     };
+
+    // These are in the hub's log, which its peers hold too, so they survive any loss.
     let in_the_log = [
         withdraw("unshared-error", "error"),
         withdraw("unshared-personal", "personal-data"),
@@ -119,6 +122,8 @@ fn objects() -> Vec<RestrictionCase> {
         RestrictionCase::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
             .with_id("alert send --title Outage --severity low --label green", "/id"),
     ];
+
+    // These depend on the hub's own disks.
     let others = [
         RestrictionCase::new("subject erase received.example --reason test --yes", Serves("received"))
             .after("LU publish received.json"),
@@ -135,6 +140,7 @@ fn objects() -> Vec<RestrictionCase> {
             .with_id("match refresh", "/id")
             .survives(Database),
     ];
+
     in_the_log.map(|case| case.survives(Everything)).into_iter().chain(others).collect()
 }
 
@@ -176,6 +182,7 @@ fn block_lists() -> Vec<RestrictionCase> {
     ]
 }
 
+/// The cases in which an operator decides on something that waits: a query, a publish, a review or a withdrawal.
 fn decisions() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))
@@ -185,6 +192,7 @@ fn decisions() -> Vec<RestrictionCase> {
             .after("publish undone.json --hold 1h")
             .with_id("publish waiting", "/holds/0/id")
             .survives(Everything),
+        // A restore may undo the remaining decisions: nothing is served, and the operator is asked again.
         RestrictionCase::new("review drop $ID --reason test", Prints("review list", "dropped"))
             .after("publish dropped.json")
             .with_id("review list", "/cases/0/id")

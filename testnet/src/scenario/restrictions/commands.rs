@@ -41,17 +41,20 @@ pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c Res
     let mut commands = BTreeSet::new();
     collect(programs, "", &mut commands)?;
     let commands: BTreeSet<&str> = commands.iter().map(String::as_str).collect();
+
     let command_of = |case: &RestrictionCase| {
         let line = format!("{} ", case.order);
         commands.iter().copied().rfind(|command| line.starts_with(&format!("{command} ")))
     };
     let tested: BTreeSet<&str> = cases.filter_map(command_of).collect();
+
     let tables = TABLES.iter().copied().map(toml::from_str).collect::<Result<Vec<CommandTable>, _>>()?;
     let mut known = tested.clone();
     for table in &tables {
         let covered = table.covered_by.iter().filter(|(_, other)| tested.contains(other.as_str()));
         known.extend(covered.map(|(command, _)| command).chain(&table.not_restricting).map(String::as_str));
     }
+
     let unknown = &commands - &known;
     ensure!(unknown.is_empty(), "give each of {unknown:?} a case, or list it in commands.toml if it restricts nothing");
     ensure!(known == commands, "these commands no longer exist: {:?}", &known - &commands);
@@ -62,10 +65,12 @@ pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c Res
 fn collect(programs: &Programs, command: &str, commands: &mut BTreeSet<String>) -> Result<()> {
     let output = run(programs.command("cresset").args(command.split_whitespace()).arg("--help"), &[0])?;
     let help = String::from_utf8(output.stdout)?;
+
     let is_group = help.lines().any(|line| line.starts_with("Usage:") && line.ends_with("<COMMAND>"));
     if !is_group && !command.is_empty() {
         commands.insert(command.to_owned());
     }
+
     let sections = help.split("\n\n").filter(|section| command.is_empty() || section.starts_with("Commands:"));
     let rows = sections.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
     for (name, _) in rows {

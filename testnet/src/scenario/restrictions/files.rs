@@ -54,6 +54,7 @@ pub(super) fn samples() -> impl Iterator<Item = &'static str> {
 pub(super) fn write(directory: &Path) -> Result<()> {
     let write_json =
         |name: &str, content: Value| fs::write(directory.join(format!("{name}.json")), content.to_string());
+
     let now = jiff::Timestamp::now().as_second();
     for (number, (name, tags)) in EVENTS.into_iter().enumerate() {
         write_json(name, event(number, name, tags, now - 60))?;
@@ -62,6 +63,7 @@ pub(super) fn write(directory: &Path) -> Result<()> {
     for (number, name) in INDICATORS.into_iter().enumerate() {
         write_json(name, bundle(number, name))?;
     }
+
     let list = json!({ "name": "Popular", "version": 1, "description": "Sites", "type": "hostname",
         "matching_attributes": ["domain"], "list": ["popular.example"] });
     write_json("warninglist", list)?;

@@ -35,63 +35,52 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const NOT_RELEASED: i32 = 4;
 const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
 
+/// Runs every restricting command after a backup, and checks that no restore undoes one without a warning.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = &Programs::with_keys_in_files()?;
     let story = StepReporter::new();
-    let [connected, suspension, isolating] = [cases::connected(), cases::suspension(), cases::isolating()];
+
+    let connected = cases::connected();
+    let suspension = cases::suspension();
+    let isolating = cases::isolating();
     let count = commands::check(programs, connected.iter().chain(&suspension).chain(&isolating))?;
     println!("Restrictions: each of the {count} commands has a case, or restricts nothing.");
 
     let topology = &Topology::of_countries(directory, &["AT", "LU", "EE"], 3)?;
     let consortium = &founding::found(&story, programs, topology, None)?.consortium;
-    let mut run = RestrictionsScenario::start(programs, topology, consortium)?;
-    let orders = story.step("Back up, then apply the restrictions", || run.give(&connected, "first"))?;
-    let later = run.network.hub(AT).publish(&run.directory.join("later.json"), &[])?;
-    let served = run.served()?;
+    let mut scenario = RestrictionsScenario::start(programs, topology, consortium)?;
+
+    let applied = story.step("Back up, then apply the restrictions", || scenario.give(&connected, "first"))?;
+    let later = scenario.network.hub(AT).publish(&scenario.directory.join("later.json"), &[])?;
+    let served = scenario.served()?;
     // A contribution stays visible to the organisation of its author.
     ensure!(
         served == ["growth", "later", "released", "submitted", "untouched"].into(),
         "after the orders, it serves {served:?}"
     );
+
     for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
         story.step(&format!("Restore and recover after the loss of: {loss:?}"), || {
-            run.network.wait_until_equal()?;
-            let warnings = run.restore(loss, "first")?;
-            run.recover(loss)?;
-            run.compare(&orders, loss, &warnings)?;
-            let mut differing = &run.served()? ^ &served;
-            differing.retain(|sample| !orders.iter().any(|order| order.may_return(sample, loss)));
-            ensure!(differing.is_empty(), "these samples are not served as before the loss: {differing:?}");
-            Ok(())
+            scenario.check_restore(&applied, &served, loss)
         })?;
     }
-    story.step("Withdraw an event that came back from other hubs", || run.names_recipients(&later.objects[0].uuid))?;
-    story.step("Audit the time after the last loss", || run.audit_from_now(consortium))?;
+    story.step("Withdraw an event that came back from other hubs", || {
+        scenario.names_recipients(&later.objects[0].uuid)
+    })?;
+    story.step("Audit the time after the last loss", || scenario.audit_from_now(consortium))?;
 
+    // These restrictions cut connections, so each gets a backup and a restore of its own.
     story.step("Suspend a hub, and lose everything", || {
         let officers = Officers { programs, topology, consortium, version: 2 };
-        let file = run.directory.join("suspension");
-        officers.suspend(0, &topology.hubs[EE], &file)?;
-        let orders = run.give(&suspension, "second")?;
-        eventually("LU to learn of it", DEADLINE, || Ok(run.command("LU peers")?.contains("suspended").then_some(())))?;
-        let warnings = run.restore(DataLossExtent::Everything, "second")?;
-        run.network.restart(AT)?;
-        eventually("the suspension to return", DEADLINE, || {
-            run.compare(&orders, DataLossExtent::Everything, &warnings).map(Some)
-        })?;
-        officers.reinstate(0, &file, &run.directory.join("reinstatement"))?;
-        run.command("roster import reinstatement")?;
-        run.network.wait_until_connected()
+        scenario.check_suspension_returns(&officers, &suspension)
     })?;
     story.step("Cut the hub off, and lose its data directory", || {
         let list = founding::revoke(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
-        fs::copy(list, run.directory.join("issuing.crl"))?;
-        let orders = run.give(&isolating, "third")?;
-        let warnings = run.restore(DataLossExtent::DataDirectory, "third")?;
-        run.network.restart(AT)?;
-        run.compare(&orders, DataLossExtent::DataDirectory, &warnings)
+        fs::copy(list, scenario.directory.join("issuing.crl"))?;
+        scenario.check_isolation_survives(&isolating)
     })?;
-    run.network.stop_all()
+
+    scenario.network.stop_all()
 }
 
 /// A case whose command has been run.
@@ -122,24 +111,72 @@ impl<'a> RestrictionsScenario<'a> {
         topology.hubs[AT].append_config("[matching]\nanswer = \"ask\"")?;
         let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
-        let roster = founding::change_roster(
-            programs,
-            topology,
-            consortium,
-            2,
-            &["--roles=AT=matching", "--roles=LU=matching"],
-        )?;
-        network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
-        let client = |name| Ok((name, Client::with(&network.hub(AT), name, "--kind constituent --need-to-know")?));
-        let clients = ACCOUNTS.into_iter().map(client).collect::<Result<_>>()?;
+
+        let roles = ["--roles=AT=matching", "--roles=LU=matching"];
+        let roster = founding::change_roster(programs, topology, consortium, 2, &roles)?;
+        for hub in network.hubs() {
+            hub.import_roster(&roster)?;
+        }
+
+        let mut clients = BTreeMap::new();
+        for name in ACCOUNTS {
+            clients.insert(name, Client::with(&network.hub(AT), name, "--kind constituent --need-to-know")?);
+        }
+
         let author = Client::with(&network.hub(AT), "author", "--kind constituent --contributes")?;
-        let run = Self { network, clients, runtime: Runtime::new()?, directory: &topology.root };
-        run.runtime.block_on(author.push(fs::read_to_string(run.directory.join("submitted.json"))?))?;
-        run.command("publish untouched.json")?;
-        run.runtime.block_on(author.get("feeds/blocklist/text"))?;
+        let scenario = Self { network, clients, runtime: Runtime::new()?, directory: &topology.root };
+
+        scenario.runtime.block_on(author.push(fs::read_to_string(scenario.directory.join("submitted.json"))?))?;
+        scenario.command("publish untouched.json")?;
+        scenario.runtime.block_on(author.get("feeds/blocklist/text"))?;
         // Only what arrives in a later second counts as growth.
         std::thread::sleep(Duration::from_secs(1));
-        Ok(run)
+        Ok(scenario)
+    }
+
+    /// Restores the first backup after `loss`, and checks that the restrictions hold and the same samples are `served`.
+    fn check_restore(
+        &mut self,
+        applied: &[AppliedRestrictionCase<'_>],
+        served: &BTreeSet<&'static str>,
+        loss: DataLossExtent,
+    ) -> Result<()> {
+        self.network.wait_until_equal()?;
+        let warnings = self.restore(loss, "first")?;
+        self.recover(loss)?;
+        self.compare(applied, loss, &warnings)?;
+
+        let mut differing = &self.served()? ^ served;
+        differing.retain(|sample| !applied.iter().any(|case| case.may_return(sample, loss)));
+        ensure!(differing.is_empty(), "these samples are not served as before the loss: {differing:?}");
+        Ok(())
+    }
+
+    /// Suspends Estonia, checks that Austria learns of it again after losing everything, and reinstates Estonia.
+    fn check_suspension_returns(&mut self, officers: &Officers<'_>, cases: &[RestrictionCase]) -> Result<()> {
+        let file = self.directory.join("suspension");
+        officers.suspend(0, &officers.topology.hubs[EE], &file)?;
+        let applied = self.give(cases, "second")?;
+        eventually("LU to learn of it", DEADLINE, || {
+            Ok(self.command("LU peers")?.contains("suspended").then_some(()))
+        })?;
+
+        let warnings = self.restore(DataLossExtent::Everything, "second")?;
+        self.network.restart(AT)?;
+        eventually("the suspension to return", DEADLINE, || {
+            self.compare(&applied, DataLossExtent::Everything, &warnings).map(Some)
+        })?;
+
+        officers.reinstate(0, &file, &self.directory.join("reinstatement"))?;
+        self.command("roster import reinstatement")?;
+        self.network.wait_until_connected()
+    }
+
+    fn check_isolation_survives(&mut self, cases: &[RestrictionCase]) -> Result<()> {
+        let applied = self.give(cases, "third")?;
+        let warnings = self.restore(DataLossExtent::DataDirectory, "third")?;
+        self.network.restart(AT)?;
+        self.compare(&applied, DataLossExtent::DataDirectory, &warnings)
     }
 
     /// Sets up the cases, makes a backup, and runs each command, which must change the result of its probe.
@@ -147,14 +184,16 @@ impl<'a> RestrictionsScenario<'a> {
         let ids = cases.iter().map(|case| self.set_up(case)).collect::<Result<Vec<_>>>()?;
         self.network.wait_until_equal()?;
         self.command(&format!("backup {backup}"))?;
-        let give = |(case, id): (&'c RestrictionCase, String)| {
+
+        let mut applied = Vec::new();
+        for (case, id) in cases.iter().zip(ids) {
             let expected = !self.ask(&case.probe, &id)?;
             self.command_when_ready(&case.order.replace("$ID", &id))?;
             let has_effect = || Ok((self.ask(&case.probe, &id)? == expected).then_some(()));
             eventually(&format!("`{}` to change {:?}", case.order, case.probe), DEADLINE, has_effect)?;
-            Ok(AppliedRestrictionCase { case, id, expected })
-        };
-        cases.iter().zip(ids).map(give).collect()
+            applied.push(AppliedRestrictionCase { case, id, expected });
+        }
+        Ok(applied)
     }
 
     /// Returns the value of `$ID`.
@@ -176,6 +215,7 @@ impl<'a> RestrictionsScenario<'a> {
         self.network.stop(AT)?;
         let data = self.network.hub(AT).site.data();
         let consortium = fs::read_to_string(data.join("roster/consortium"))?;
+
         for entry in fs::read_dir(&data)? {
             let path = entry?.path();
             let is_lost = match loss {
@@ -187,6 +227,7 @@ impl<'a> RestrictionsScenario<'a> {
                 if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
             }
         }
+
         let output = self.command(&format!("restore {backup} --consortium {consortium}"))?;
         ensure!(
             output.contains("the journal in") == (loss == DataLossExtent::Everything),
@@ -207,15 +248,18 @@ impl<'a> RestrictionsScenario<'a> {
         self.network.wait_until_connected()
     }
 
-    fn compare(&self, orders: &[AppliedRestrictionCase<'_>], loss: DataLossExtent, warnings: &str) -> Result<()> {
+    fn compare(&self, applied: &[AppliedRestrictionCase<'_>], loss: DataLossExtent, warnings: &str) -> Result<()> {
         let mut undone = Vec::new();
-        for AppliedRestrictionCase { case, id, expected } in orders {
+        for AppliedRestrictionCase { case, id, expected } in applied {
             let is_right = if case.survives >= Some(loss) {
                 self.ask(&case.probe, id)? == *expected
             } else {
+                // The warnings quote, in backticks, the commands that the operator must repeat.
                 warnings.split('`').skip(1).step_by(2).any(|command| case.order.starts_with(command))
             };
-            undone.extend((!is_right).then_some((&case.order, &case.probe)));
+            if !is_right {
+                undone.push((&case.order, &case.probe));
+            }
         }
         ensure!(undone.is_empty(), "the restore has undone these orders without a warning: {undone:?}");
         Ok(())
@@ -237,9 +281,11 @@ impl<'a> RestrictionsScenario<'a> {
         self.command("policy adopt national.cedar --reason test")?;
         self.command("publish audited.json")?;
         self.network.wait_until_equal()?;
+
         let hub = self.network.hub(AT);
         let bundles = [self.directory.join("bundle")];
         hub.export(&bundles[0])?;
+
         let whole = audit::replay_with(hub.programs, &bundles, consortium, &[])?;
         ensure!(whole.verdict == "INCOMPLETE", "the whole log is {}:{}", whole.verdict, whole.findings());
         let period = audit::replay_with(hub.programs, &bundles, consortium, &["--since", &since])?;

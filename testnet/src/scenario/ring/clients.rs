@@ -29,26 +29,39 @@ const VERSIONS: [Version; 5] = [
 
 pub(super) const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 
+/// Pushes ever stricter versions of an event to the `first` hub, and checks what a server that pulls from the
+/// `second` keeps.
 pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
     let servers = MockMispServers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
     let author = &servers.all[0];
     let reader = &servers.all[1];
     let first = Client::of(first)?;
     let second = Client::of(second)?;
+
     let (uuid, mut event) = authored();
-    for (time, (change, gone)) in (1_790_001_000..).step_by(100).zip(VERSIONS) {
+    for (time, (change, removed_count)) in (1_790_001_000..).step_by(100).zip(VERSIONS) {
         change(&mut event);
         event["timestamp"] = json!(u64::to_string(&time));
         author.publish(json!({ "Event": event }))?;
         servers.push(author, &first)?;
-        let held = eventually(&format!("{gone} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
-            servers.pull(reader, &second)?;
-            let is_as_expected = |held: &Value| {
-                TEXTS.iter().enumerate().all(|(position, text)| held.to_string().contains(text) == (position >= gone))
-            };
-            Ok(reader.event(&uuid).filter(is_as_expected))
-        })?;
-        ensure!(gone > 0 || held["distribution"] == "1", "connected communities became {}", held["distribution"]);
+
+        // Each version removes one more of `TEXTS`, from the front.
+        let copy =
+            eventually(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
+                servers.pull(reader, &second)?;
+                let is_as_expected = |copy: &Value| {
+                    TEXTS
+                        .iter()
+                        .enumerate()
+                        .all(|(position, text)| copy.to_string().contains(text) == (position >= removed_count))
+                };
+                Ok(reader.event(&uuid).filter(is_as_expected))
+            })?;
+        ensure!(
+            removed_count > 0 || copy["distribution"] == "1",
+            "connected communities became {}",
+            copy["distribution"]
+        );
     }
     Ok(())
 }
@@ -62,6 +75,7 @@ fn authored() -> (String, Value) {
     let attribute = |value: &str| merge(template.clone(), json!({ "uuid": uuid_of(value), "value": value }));
     let element =
         |name: &str| json!({ "uuid": uuid_of(name), "name": name, "timestamp": "1790000000", "distribution": "2" });
+
     event["distribution"] = json!("2");
     event["Attribute"] = json!([attribute(red), attribute(stays)]);
     event["Object"] = json!([merge(element("domain-ip"), json!({ "Attribute": [attribute(in_object)] }))]);

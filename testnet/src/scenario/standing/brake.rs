@@ -17,57 +17,78 @@ const BLOCKED: usize = 8;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 pub(super) fn run(story: &StepReporter, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
-    let country = topology.hubs[BLOCKED].country.clone();
+    let country = &topology.hubs[BLOCKED].country;
     let (_, first) = fixture::write_small(&topology.root, "event-before-the-brake")?;
     network.hub(HERE).publish(&first, &["--lane", "urgent"])?;
 
-    network.hub(HERE).run(&["peer", "block", &country, "--reason", "odd requests"], &[0])?;
-    wait_for(network, &country, ("blocked", "away"))?;
+    check_peer_block(topology, network, country)?;
+    check_emergency_stop(topology, network)?;
+    check_records(network, country)?;
+
+    story.say("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
+    Ok(())
+}
+
+/// Checks that a blocked peer stays disconnected across a restart and gets no event, until it is unblocked.
+fn check_peer_block(topology: &Topology, network: &mut Network<'_>, country: &str) -> Result<()> {
+    network.hub(HERE).run(&["peer", "block", country, "--reason", "odd requests"], &[0])?;
+    wait_for(network, country, ("blocked", "away"))?;
     network.stop(HERE)?;
     network.restart(HERE)?;
-    wait_for(network, &country, ("blocked", "away"))?;
+    wait_for(network, country, ("blocked", "away"))?;
+
     let (_, second) = fixture::write_small(&topology.root, "event-without-the-blocked")?;
     let published = network.hub(HERE).publish(&second, &["--lane", "urgent"])?;
-    let given = published.objects.iter().flat_map(|object| &object.hubs).filter(|hub| !hub.released.is_empty());
-    ensure!(given.count() == topology.hubs.len() - 2, "the blocked hub was given an event");
-    network.hub(HERE).run(&["peer", "unblock", &country, "--reason", "they answered"], &[0])?;
-    wait_for(network, &country, ("active", "connected"))?;
+    let recipients = published.objects.iter().flat_map(|object| &object.hubs).filter(|hub| !hub.released.is_empty());
+    ensure!(recipients.count() == topology.hubs.len() - 2, "the blocked hub was given an event");
 
+    network.hub(HERE).run(&["peer", "unblock", country, "--reason", "they answered"], &[0])?;
+    wait_for(network, country, ("active", "connected"))
+}
+
+/// Checks that `release stop` refuses a publish before and after a restart, until it is lifted.
+fn check_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
     network.hub(HERE).run(&["release", "stop", "--reason", "wrong marking"], &[0])?;
     let (_, third) = fixture::write_small(&topology.root, "event-while-stopped")?;
     for _ in 0..2 {
         let refused = output(network.hub(HERE).command(&["publish"]).arg(&third))?;
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        ensure!(refused.status.code() == Some(6) && said.contains("wrong marking"), "unexpected output: {said}");
+        let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+        ensure!(refused.status.code() == Some(6) && stderr.contains("wrong marking"), "unexpected output: {stderr}");
         network.stop(HERE)?;
         network.restart(HERE)?;
     }
+
     network.hub(HERE).run(&["release", "start", "--reason", "marking corrected"], &[0])?;
     network.hub(HERE).publish(&third, &[])?;
+    Ok(())
+}
 
+/// Checks that `orders` lists the operators' reasons, and that `impact` lists only what `country` was given.
+fn check_records(network: &mut Network<'_>, country: &str) -> Result<()> {
     let orders = network.hub(HERE).run(&["orders"], &[0])?;
     let orders = String::from_utf8_lossy(&orders.stdout).into_owned();
     ensure!(
-        ["odd requests", "they answered", "wrong marking", "marking corrected"].iter().all(|why| orders.contains(why)),
+        ["odd requests", "they answered", "wrong marking", "marking corrected"]
+            .iter()
+            .all(|reason| orders.contains(reason)),
         "the orders are {orders}"
     );
+
     // The last event is in the log once the gate has opened after the restart.
     network.wait(HERE, "the events before and after, and no other, in `impact`", DEADLINE, |hub| {
-        let impact = hub.run(&["--json", "impact", &country, "--since", "2026-01-01"], &[0])?;
+        let impact = hub.run(&["--json", "impact", country, "--since", "2026-01-01"], &[0])?;
         let impact: serde_json::Value = serde_json::from_slice(&impact.stdout)?;
         let releases = impact["releases"].as_array().context("`impact` names no releases")?.len();
         ensure!(releases == 2, "it names {releases}");
         Ok(Some(()))
-    })?;
-    story.say("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
-    Ok(())
+    })
 }
 
 fn wait_for(network: &mut Network<'_>, country: &str, expected: (&str, &str)) -> Result<()> {
     network.wait(HERE, &format!("{country} to be {} and {}", expected.0, expected.1), DEADLINE, |hub| {
         let peer = hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
-        let is_so = (peer.standing.as_str(), peer.connection.as_str()) == expected;
-        ensure!(is_so, "it is {}, {}", peer.standing, peer.connection);
+        let is_expected = (peer.standing.as_str(), peer.connection.as_str()) == expected;
+        ensure!(is_expected, "it is {}, {}", peer.standing, peer.connection);
         Ok(Some(()))
     })
 }

@@ -32,20 +32,24 @@ const MEET_DEADLINE: Duration = Duration::from_secs(120);
 /// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
+/// Suspends, reinstates, blocks and removes hubs in a network of ten. `seed` chooses the order, and which hub is
+/// told first.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("Membership: officers suspend, reinstate and remove some of {HUBS} hubs. Seed {seed}.");
+
     let founded = founding::found(&story, &programs, &topology, None)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
+
     let officers = Officers { programs: &programs, topology: &topology, consortium: &founded.consortium, version: 1 };
     let ids = hub_ids(&network)?;
-    let mut tale = MembershipScenario {
+    let mut scenario = MembershipScenario {
         topology: &topology,
         network: &mut network,
         officers,
@@ -53,11 +57,15 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         random: SeededRandom::new(seed),
         seed,
     };
-    let mut cuts = DisconnectTimes::default();
-    story.step("A suspended hub gets nothing, also after restarts", || tale.stays_out(&story, &mut cuts))?;
-    story.step("Officers suspend and reinstate hubs", || tale.suspend_all(&story, cuts))?;
-    story.step("Operators stop a hub, and releases", || brake::run(&story, &topology, tale.network))?;
-    let removed = story.step("A quorum removes hubs", || tale.remove_some(&story))?;
+
+    let mut disconnect_times = DisconnectTimes::default();
+    story.step("A suspended hub gets nothing, also after restarts", || {
+        scenario.stays_out(&story, &mut disconnect_times)
+    })?;
+    story.step("Officers suspend and reinstate hubs", || scenario.suspend_all(&story, disconnect_times))?;
+    story.step("Operators stop a hub, and releases", || brake::run(&story, &topology, scenario.network))?;
+
+    let removed = story.step("A quorum removes hubs", || scenario.remove_some(&story))?;
     story.step("Logs of removed hubs stay verifiable", || {
         verify(&story, &programs, directory, &founded.consortium, &mut network, &removed)
     })?;
@@ -92,23 +100,28 @@ struct TestSuspension {
 }
 
 impl MembershipScenario<'_, '_> {
-    /// Has the first officer suspend the first hub. `suspend_all` covers the other pairs.
-    fn stays_out(&mut self, story: &StepReporter, cuts: &mut DisconnectTimes) -> Result<()> {
+    /// Suspends the first hub, and checks that it gets no full session after a restart and never reads what it
+    /// missed.
+    fn stays_out(&mut self, story: &StepReporter, disconnect_times: &mut DisconnectTimes) -> Result<()> {
         let victim = 0;
         let neighbour = 1;
         let publisher = 2;
-        let suspended = self.suspend(victim, 0, cuts)?;
+
+        let suspension = self.suspend(victim, 0, disconnect_times)?;
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-during-a-suspension")?;
         self.network.hub(publisher).publish(&file, &["--lane", "urgent"])?;
         for n in self.others(victim) {
             self.network.wait(n, "the event", MEET_DEADLINE, |hub| hub.show(&uuid))?;
         }
+
+        // Both sides restart, so that the suspension must come from disk.
         for n in [victim, neighbour] {
             self.network.stop(n)?;
         }
         for n in [victim, neighbour] {
             self.network.restart(n)?;
         }
+
         let country = self.topology.hubs[victim].country.clone();
         self.network.wait(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
             let peer =
@@ -118,7 +131,9 @@ impl MembershipScenario<'_, '_> {
             Ok((peer.connection == "limited").then_some(()))
         })?;
         ensure!(self.network.hub(victim).status()?.peers == 0, "the suspended hub has full sessions");
-        self.reinstate(&suspended)?;
+
+        // Once reinstated, it gets the log entries that it missed, but not their content.
+        self.reinstate(&suspension)?;
         self.network.wait_until_equal()?;
         ensure!(self.network.hub(victim).show(&uuid)?.is_none(), "it opened what was published while it was suspended");
         story.say(
@@ -129,6 +144,7 @@ impl MembershipScenario<'_, '_> {
     }
 
     fn suspend_all(&mut self, story: &StepReporter, mut cuts: DisconnectTimes) -> Result<()> {
+        // The first officer has already suspended the first hub.
         let mut pairs: Vec<(usize, usize)> =
             (0..HUBS).flat_map(|victim| (0..OFFICERS).map(move |officer| (victim, officer))).skip(1).collect();
         let runs = pairs.len();
@@ -149,6 +165,7 @@ impl MembershipScenario<'_, '_> {
         self.officers.suspend(officer, site, &statement)?;
         let id = self.ids[victim].clone();
         self.push(victim, &statement, &["an officer suspends a hub", &id], cuts)?;
+
         for n in self.others(victim) {
             let peers = self.network.hub(n).peers()?;
             let peer = peers.iter().find(|peer| peer.country == site.country).context("the peer is not listed")?;
@@ -166,33 +183,44 @@ impl MembershipScenario<'_, '_> {
         self.network.wait_until_connected()
     }
 
+    /// Removes hubs one by one, and checks that each stays disconnected and gets no later event. Returns the
+    /// removed hubs.
     fn remove_some(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
-        let mut cuts = DisconnectTimes::default();
+        let mut disconnect_times = DisconnectTimes::default();
         let mut removed = Vec::new();
         let mut events = Vec::new();
+
         for number in 0..REMOVALS {
             // Remove from the front, because the last hubs publish and verify.
             let victim = number;
             let site = &self.topology.hubs[victim];
             let chain = self.officers.remove(site)?;
             let version = format!("\"version\":{}", self.officers.version);
-            self.push(victim, &chain, &["roster accepted", &version], &mut cuts)?;
+            self.push(victim, &chain, &["roster accepted", &version], &mut disconnect_times)?;
             removed.push(victim);
+
             let (uuid, file) = fixture::write_small(&self.topology.root, &format!("event-after-removal-{number}"))?;
             let published = self.network.hub(HUBS - 1).publish(&file, &["--lane", "urgent"])?;
             let released = published.objects.iter().flat_map(|object| &object.hubs);
-            let got = released.filter(|hub| !hub.released.is_empty()).count();
-            ensure!(got == HUBS - 1 - removed.len(), "{got} hubs were given an event after {} removals", removed.len());
+            let recipients = released.filter(|hub| !hub.released.is_empty()).count();
+            ensure!(
+                recipients == HUBS - 1 - removed.len(),
+                "{recipients} hubs were given an event after {} removals",
+                removed.len()
+            );
             events.push(uuid);
+
             // After a restart, the removed hub dials every peer again.
             self.network.stop(victim)?;
             self.network.restart(victim)?;
         }
-        cuts.tell(story)?;
-        for (before, victim) in removed.iter().enumerate() {
+        disconnect_times.tell(story)?;
+
+        // One event followed each removal, so a hub must lack those from its own position on.
+        for (position, victim) in removed.iter().enumerate() {
             let hub = self.network.hub(*victim);
             ensure!(hub.status()?.peers == 0, "{} is connected again", hub.site.name);
-            for uuid in events.iter().skip(before) {
+            for uuid in events.iter().skip(position) {
                 ensure!(hub.show(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
             }
         }
@@ -229,6 +257,7 @@ impl MembershipScenario<'_, '_> {
     }
 }
 
+/// Stops the `removed` hubs, and checks that the bundles of the others pass the audit.
 fn verify(
     story: &StepReporter,
     programs: &Programs,
@@ -241,12 +270,14 @@ fn verify(
         network.stop(*victim)?;
     }
     network.wait_until_equal()?;
+
     let mut bundles = Vec::new();
     for n in network.running() {
         let bundle = directory.join(format!("bundle-{n}"));
         network.hub(n).export(&bundle)?;
         bundles.push(bundle);
     }
+
     let replay = audit::replay(programs, &bundles, consortium, None)?;
     ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
     story.say(&format!("{}: bundles of the {} hubs that stayed hold all {HUBS} logs.", replay.verdict, bundles.len()));

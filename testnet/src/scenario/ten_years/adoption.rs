@@ -16,18 +16,21 @@ const LUXEMBOURG: usize = 1;
 const PORTUGAL: usize = 3;
 const DAY_SECONDS: i64 = 86_400;
 
-/// `releases` holds the frozen releases.
+/// Unpacks the consortium of an old release from the directory `releases`, and takes it through key rotation, a new
+/// member, a new root and an audit.
 pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
     let release = releases.unwrap_or(Path::new("testnet/releases")).join(RELEASE);
     let UnpackedRelease { mut topology, programs, .. } =
         UnpackedRelease::create(&Programs::with_keys_in_files()?, &std::path::absolute(release)?, directory)?;
     topology.hubs.push(HubSite::create(directory, "PT", "Portugal")?);
     let clock = programs.clock.as_ref().context("the programs have no clock")?;
+
     let story = StepReporter::new();
     let mut consortium = story.step("Name the issuing service and a carrier, and connect the officers", || {
         Consortium::adopt(&programs, &topology, &story, PORTUGAL)
     })?;
     story.step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate(&[LUXEMBOURG]))?;
+
     story.step("Portugal joins, and gets history", || {
         let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
         consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
@@ -35,13 +38,17 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
         consortium.join(PORTUGAL)?;
         consortium.network.wait(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
     })?;
+
     story.step("A new root, under which all certificates renew", || {
         consortium.replace_root()?;
         let hubs = consortium.network.running();
+
+        // After 70 days every certificate is due for renewal.
         consortium.expect_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
         consortium.network.crash_all()?;
         consortium.network.wait_until_connected()
     })?;
+
     story.step("The audit, from the first leaf", || {
         let until = clock.now()?.cast_unsigned();
         clock.skip_a_slot()?;
@@ -51,5 +58,6 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
         story.say("WITNESSED.");
         Ok(())
     })?;
+
     consortium.network.stop_all()
 }

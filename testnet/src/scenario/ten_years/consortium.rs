@@ -1,7 +1,7 @@
 //! The tasks of the guides, each with the most commands and files that it may take.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -39,6 +39,7 @@ pub(super) struct Consortium<'a> {
 }
 
 impl<'a> Consortium<'a> {
+    /// Founds a consortium with the commands of the guide, and starts its issuing service. It has no hubs yet.
     pub(super) fn found(programs: &'a Programs, topology: &'a Topology, story: &'a StepReporter) -> Result<Self> {
         let work = Work::new(programs, &topology.root)?;
         let person = |role: &'static str| Person::new(role, topology.root.join(role));
@@ -46,18 +47,24 @@ impl<'a> Consortium<'a> {
         let issuing = person("issuing")?;
         let root = person("root")?;
         let desk_port = ports::take()?;
+
+        // The first officer writes the plan.
         let [first, second, third] = &officers;
         let roles = [first.role, second.role, third.role];
         let plan = format!("name = \"Ten years\"\nofficers = {roles:?}\ndesk = \"127.0.0.1:{desk_port}@{NETWORK}\"\n");
         fs::write(first.directory.join("plan.toml"), plan)?;
         work.pki(first, "init plan.toml --role officer-1 --key-files")?;
+
+        // Each further key holder starts from the packet of the one before.
         for pair in [first, second, third, &issuing, &root].windows(2) {
             work.init(pair[1], &pair[0].packet(), "")?;
         }
         work.pass_packet(&[&root, first, second, third])?;
+
         // The others hear the id by telephone.
         let id = fs::read_to_string(third.directory.join("consortium.id"))?.trim().to_owned();
         work.pki_with(&issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
+
         let network = Network::stopped(programs, topology, DaemonLifetime::Story);
         let mut consortium = Self {
             id,
@@ -73,6 +80,7 @@ impl<'a> Consortium<'a> {
             desk: None,
             roster_version: 0,
         };
+
         consortium.start_desk()?;
         consortium.finish_task("Found", 10, 8)?;
         Ok(consortium)
@@ -87,22 +95,10 @@ impl<'a> Consortium<'a> {
     ) -> Result<Self> {
         let id = topology.consortium.clone().context("the archive names no consortium")?;
         let desk_port = ports::take()?;
-        let mut options = vec![format!("--desk=127.0.0.1:{desk_port}@{NETWORK}"), "--roles=EE=carrier".to_owned()];
-        options.extend(
-            topology.hubs[..count]
-                .iter()
-                .map(|site| format!("--endpoints={}=127.0.0.1:{}@{NETWORK}", site.country, site.port)),
-        );
         let roster_version = newest_roster(topology)? + 1;
-        // This uses the commands of the old release: `roster next`, `sign` and `assemble`.
-        let roster = change_roster(
-            programs,
-            topology,
-            &id,
-            roster_version,
-            &Vec::from_iter(options.iter().map(String::as_str)),
-        )?;
+        let roster = issue_adoption_roster(programs, topology, &id, roster_version, desk_port, count)?;
 
+        // Each key holder's old directory becomes a working directory of the current tools.
         let work = Work::new(programs, &topology.root)?;
         let person = |role: &'static str, directory: &str| -> Result<Person> {
             let person = Person::new(role, topology.root.join(directory))?;
@@ -115,6 +111,7 @@ impl<'a> Consortium<'a> {
         let officers = [officer("officer-1")?, officer("officer-2")?, officer("officer-3")?];
         let issuing = person("issuing", "issuing-authority")?;
         let root = person("root", "root-authority")?;
+
         let network = Network::stopped(programs, topology, DaemonLifetime::Story);
         let mut consortium = Self {
             id,
@@ -130,23 +127,35 @@ impl<'a> Consortium<'a> {
             desk: None,
             roster_version,
         };
+
         consortium.start_desk()?;
-        for (n, site) in topology.hubs[..count].iter().enumerate() {
-            consortium.network.restart(n)?;
-            consortium.network.hub(n).import_roster(&roster)?;
-            consortium.network.stop(n)?;
-            // Only now may the hub dial: the archived roster has the ports of another machine.
-            let config = fs::read_to_string(site.config())?;
-            fs::write(site.config(), config.replace(&format!("{:?}", site.network), &format!("{NETWORK:?}")))?;
-            consortium.network.restart(n)?;
+        for n in 0..count {
+            consortium.start_adopted_hub(n, &roster)?;
         }
         consortium.network.wait_until_connected()?;
-        consortium.officers.iter().try_for_each(|officer| consortium.connect(officer, officer.role))?;
+
+        for officer in &consortium.officers {
+            consortium.connect(officer, officer.role)?;
+        }
+
         consortium.finish_task("Set up working directories, the issuing service and accounts", 12, 11)?;
         Ok(consortium)
     }
 
-    /// The first hubs join by file, because no hub runs that could carry their requests.
+    /// Gives an unpacked hub the new `roster`, and restarts it on this network.
+    fn start_adopted_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
+        self.network.restart(n)?;
+        self.network.hub(n).import_roster(roster)?;
+        self.network.stop(n)?;
+
+        // Only now may the hub dial: the archived roster has the ports of another machine.
+        let site = &self.topology.hubs[n];
+        let config = fs::read_to_string(site.config())?;
+        fs::write(site.config(), config.replace(&format!("{:?}", site.network), &format!("{NETWORK:?}")))?;
+        self.network.restart(n)
+    }
+
+    /// Admits the first `count` hubs. They join by file, because no hub runs that could carry their requests.
     pub(super) fn admit_first_hubs(&mut self, count: usize) -> Result<()> {
         let [first, second, third] = &self.officers;
         let mut requests = String::new();
@@ -156,6 +165,8 @@ impl<'a> Consortium<'a> {
             requests += &format!(" {}", self.work.hand_over(&request, &third.directory)?);
             evidence += &format!(" {act}");
         }
+
+        // The packet goes round the officers to the issuing CA, and from there to each hub.
         self.work.pki(third, &format!("continue {requests} {evidence}"))?;
         self.work.pki_with(first, "continue", &third.packet(), &evidence)?;
         self.work.pass_packet(&[first, second, &self.issuing])?;
@@ -165,12 +176,14 @@ impl<'a> Consortium<'a> {
             self.work.operator(hub, &format!("enrol finish {packet}"))?;
             self.network.restart(n)?;
         }
+
         self.wait_for_next_roster()?;
         self.finish_task("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
         self.officers.iter().try_for_each(|officer| self.connect(officer, officer.role))?;
         self.finish_task("Connect the officers to a hub", 6, 6)
     }
 
+    /// Admits hub `n` to the running consortium, and checks its recovery key.
     pub(super) fn join(&mut self, n: usize) -> Result<()> {
         let (request, act) = self.request(n)?;
         let [first, second, _] = &self.officers;
@@ -178,16 +191,21 @@ impl<'a> Consortium<'a> {
         self.work.pki(second, &format!("continue --evidence {act}"))?;
         self.work.pki(first, "continue")?;
         self.wait_for_next_roster()?;
+
+        // The issuing service certifies only hubs that its roster lists.
         let accepted = format!("roster accepted version={}\n", self.roster_version);
         let log = self.issuing.directory.join("desk.log");
         self.network.wait(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
             Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
         })?;
+
         let hub = self.network.hub(n);
         let report = self.work.operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
         self.network.restart(n)?;
         self.network.wait_until_connected()?;
         self.finish_task("Join", 5, 1)?;
+
+        // The hub must accept its own recovery key, and reject that of another hub.
         let [own, foreign] = [n, AUSTRIA].map(|owner| self.topology.hubs[owner].directory.join("recovery.key"));
         let checked: Value = hub.ask(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
         let fingerprint = checked["fingerprint"].as_str().context("the recovery key has no fingerprint")?;
@@ -212,7 +230,8 @@ impl<'a> Consortium<'a> {
         self.finish_task(&format!("Rotate all keys of {}", countries.join(", ")), hubs.len() + 2, 0)
     }
 
-    /// Without the hubs' help and the issuing service, the roster reaches the hubs only through `enrol finish`.
+    /// Rotates the keys of hub `n` with the officers and the issuing service offline, so that the roster reaches
+    /// the hubs only through `enrol finish`.
     pub(super) fn rotate_by_file(&mut self, n: usize) -> Result<()> {
         let address = self.officers_hub();
         self.stop_desk()?;
@@ -220,6 +239,7 @@ impl<'a> Consortium<'a> {
             self.work.pki(officer, &format!("connect {address} --forget"))?;
         }
         self.finish_task("Disconnect two officers", 2, 0)?;
+
         self.expect_certificates(&[n], |this| {
             let hub = this.network.hub(n);
             let [first, second, _] = &this.officers;
@@ -232,6 +252,7 @@ impl<'a> Consortium<'a> {
             this.wait_for_next_roster()
         })?;
         self.finish_task("Rotate a hub's keys by file", 5, 4)?;
+
         self.start_desk()?;
         self.officers[..2].iter().try_for_each(|officer| self.use_account(officer))?;
         self.finish_task("Connect them and start the issuing service again", 3, 2)
@@ -326,11 +347,13 @@ impl<'a> Consortium<'a> {
         // Hubs that start without peers would otherwise wait ten seconds for them.
         site.append_config("[withdrawal]\nstart_wait = \"0s\"")?;
         fs::copy(pin_file(&site.directory), site.directory.join("so.pin"))?;
+
         let country = &site.country;
         let act = format!("{country}.act");
         for directory in self.officers.iter().map(|officer| &officer.directory).chain([&site.directory]) {
             fs::write(directory.join(&act), format!("{} designates {}.\n", site.name, site.domain))?;
         }
+
         let line = format!(
             "enrol request --consortium {} --country {country} --domain {} --endpoint 127.0.0.1:{}@{NETWORK} --evidence {act} \
              --so-pin-file so.pin --recovery-key-out recovery.key -o {country}.request",
@@ -373,4 +396,22 @@ impl<'a> Consortium<'a> {
         }
         self.network.wait_until_connected()
     }
+}
+
+/// Signs a roster that names the issuing service, a carrier and the current ports of the first `count` hubs.
+fn issue_adoption_roster(
+    programs: &Programs,
+    topology: &Topology,
+    id: &str,
+    version: u64,
+    desk_port: u16,
+    count: usize,
+) -> Result<PathBuf> {
+    let mut options = vec![format!("--desk=127.0.0.1:{desk_port}@{NETWORK}"), "--roles=EE=carrier".to_owned()];
+    for site in &topology.hubs[..count] {
+        options.push(format!("--endpoints={}=127.0.0.1:{}@{NETWORK}", site.country, site.port));
+    }
+
+    // This uses the commands of the old release: `roster next`, `sign` and `assemble`.
+    change_roster(programs, topology, id, version, &Vec::from_iter(options.iter().map(String::as_str)))
 }

@@ -25,53 +25,63 @@ const FRANCE: usize = 3;
 const QUARTER: i64 = 87;
 const TEN_YEARS: i64 = 3_653;
 
+/// Runs a consortium for ten years on a shifted clock, then checks that no event is lost and that the audit passes.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::with_any_token()?;
     let topology = Topology::create(directory, FIRST_HUBS + 1, 0)?;
     let clock = ShiftedClock::create(directory)?.for_all_programs();
     programs.clock = Some(clock.clone());
     let story = StepReporter::new();
+
     let consortium = story.step("Found the consortium", || {
         let mut consortium = Consortium::found(&programs, &topology, &story)?;
         consortium.admit_first_hubs(FIRST_HUBS)?;
         Ok(consortium)
     })?;
-    let mut years = Timeline { consortium, clock, day: 0, events: Vec::new() };
-    story.step("Year 1: certificates renew, and each hub rotates its keys", || years.first_year())?;
-    story.step("Year 2: France joins", || years.late_member())?;
+
+    // `finish_year(n)` lets `n` quarters pass, shares events and rotates all keys.
+    let mut timeline = Timeline { consortium, clock, day: 0, events: Vec::new() };
+    story.step("Year 1: certificates renew, and each hub rotates its keys", || timeline.first_year())?;
+    story.step("Year 2: France joins", || timeline.late_member())?;
     story.step("Year 3: an officer is replaced", || {
-        years.consortium.replace_officer()?;
-        years.finish_year(4)
+        timeline.consortium.replace_officer()?;
+        timeline.finish_year(4)
     })?;
-    story.step("Year 4: 120 days without the issuing service", || years.desk_outage())?;
+    story.step("Year 4: 120 days without the issuing service", || timeline.desk_outage())?;
     story.step("Year 5: the issuing CA gets a new certificate", || {
-        years.pass_quarters(2)?;
-        years.consortium.renew_issuing_ca()?;
-        years.finish_year(2)
+        timeline.pass_quarters(2)?;
+        timeline.consortium.renew_issuing_ca()?;
+        timeline.finish_year(2)
     })?;
-    story.step("Year 6", || years.finish_year(4))?;
-    story.step("Year 7: Estonia is away for half a year, and misses a new root", || years.absence())?;
-    story.step("Year 8", || years.finish_year(4))?;
-    story.step("Year 9: the officers let the roster expire", || years.expired_roster())?;
+    story.step("Year 6", || timeline.finish_year(4))?;
+    story.step("Year 7: Estonia is away for half a year, and misses a new root", || timeline.absence())?;
+    story.step("Year 8", || timeline.finish_year(4))?;
+    story.step("Year 9: the officers let the roster expire", || timeline.expired_roster())?;
     story.step("Year 10", || {
-        years.finish_year(4)?;
-        years.pass_quarters((TEN_YEARS - years.day) / QUARTER + 1)?;
-        years.share()
+        timeline.finish_year(4)?;
+        timeline.pass_quarters((TEN_YEARS - timeline.day) / QUARTER + 1)?;
+        timeline.share()
     })?;
+
     story.step("Nothing is lost", || {
-        years.wait_for_events()?;
-        story.say(&format!("On day {}, every hub has its share of all {} events.", years.day, years.events.len()));
+        timeline.wait_for_events()?;
+        story.say(&format!(
+            "On day {}, every hub has its share of all {} events.",
+            timeline.day,
+            timeline.events.len()
+        ));
         Ok(())
     })?;
     story.step("The audit", || {
-        let until = years.clock.now()?.cast_unsigned();
-        years.clock.skip_a_slot()?;
-        let Consortium { network, id, .. } = &years.consortium;
+        let until = timeline.clock.now()?.cast_unsigned();
+        timeline.clock.skip_a_slot()?;
+        let Consortium { network, id, .. } = &timeline.consortium;
         audit::wait_until_witnessed(&programs, network, &directory.join("bundles"), id, until, None)?;
         story.say("WITNESSED.");
         Ok(())
     })?;
-    years.consortium.network.stop_all()
+
+    timeline.consortium.network.stop_all()
 }
 
 struct Timeline<'a> {
@@ -153,12 +163,14 @@ impl Timeline<'_> {
         self.day += days;
         self.clock.set_ahead(self.day)?;
         network.start_all()?;
+
         for n in hubs {
             network.wait(n, &format!("the warning `{cause}`"), DEADLINE, |hub| {
                 let status: Value = hub.ask(&["status"])?;
                 let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-                let is_told = warnings.any(|warning| warning.contains("issuing service") && warning.contains(cause));
-                Ok(is_told.then_some(()))
+                let has_warning =
+                    warnings.any(|warning| warning.contains("issuing service") && warning.contains(cause));
+                Ok(has_warning.then_some(()))
             })?;
             ensure!(network.hub(n).status()?.peers == 0, "a hub has connected with an expired certificate");
         }

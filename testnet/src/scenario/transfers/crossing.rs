@@ -71,6 +71,7 @@ impl Event {
             answers.extend(hub.run(&[&["--json"], command].concat(), &[0, NOT_FOUND])?.stdout);
         }
         let shown = self.layers_in(&String::from_utf8_lossy(&answers));
+
         let values = LAYERS.map(|(layer, _)| self.value(layer));
         let search = Vec::from_iter(["--json", "search"].into_iter().chain(values.iter().map(String::as_str)));
         let found: SearchCommandJson = serde_json::from_slice(&hub.run(&search, &[0, NOT_FOUND])?.stdout)?;
@@ -82,6 +83,8 @@ impl Event {
 }
 
 impl TransfersScenario<'_> {
+    /// Publishes two events under three national policies, and checks which of their layers each hub gets, and from
+    /// whom.
     pub(super) fn cross(&mut self) -> Result<Events> {
         let austria = self.west.hub(MEMBER);
         let luxembourg = self.west.hub(BRIDGE);
@@ -95,37 +98,47 @@ impl TransfersScenario<'_> {
             std::fs::write(&file, rule)?;
             run(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
         }
+
         let events = Events { member: self.publish(austria)?, bridge: self.publish(luxembourg)? };
 
         let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
-        for (event, owner) in [(&events.member, MEMBER), (&events.bridge, BRIDGE)] {
-            let arrives = |hub: Hub<'_>| hub.show(&event.uuid);
-            carry_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", arrives)?;
-            carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", arrives)?;
-            // Positive control: the senders must have the canaries.
-            let at = |sender: usize| {
-                let layers = LAYERS.iter().map(|(layer, _)| *layer);
-                Vec::from_iter(layers.filter(|layer| sender == owner || !["red", "victim"].contains(layer))).join(" ")
-            };
-            let expected: [(&Consortium<'_>, usize, &str); 5] = [
-                (&self.west, MEMBER, &at(MEMBER)),
-                (&self.west, BRIDGE, &at(BRIDGE)),
-                (&self.north, BRIDGE, IN_THE_NORTH),
-                (&self.north, MEMBER, IN_THE_NORTH),
-                (&self.inside, MEMBER, BEHIND_THE_AIR_GAP),
-            ];
-            for (side, n, expected) in expected {
-                let place = format!("{} in {}", side.hub(n).site.country, side.name);
-                let has = eventually(&format!("the event of {} at {place}", event.owner), DEADLINE, || {
-                    let has = event.layers_at(side.hub(n))?;
-                    ensure!(has == expected, "it has `{has}`, and not `{expected}`");
-                    Ok(Some(has))
-                })?;
-                rows.push(vec![event.owner.clone(), place, has]);
-            }
-        }
+        rows.extend(self.check_layers(&events.member, MEMBER)?);
+        rows.extend(self.check_layers(&events.bridge, BRIDGE)?);
         self.story.table(&rows);
 
+        self.check_origins(&events)?;
+        Ok(events)
+    }
+
+    /// Delivers an event of the west's hub `owner` on both routes, and checks its layers at each hub. Returns rows for a table.
+    fn check_layers(&mut self, event: &Event, owner: usize) -> Result<Vec<Vec<String>>> {
+        let find_event = |hub: Hub<'_>| hub.show(&event.uuid);
+        carry_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", find_event)?;
+        carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", find_event)?;
+
+        // The two senders are a positive control: they must have the layers that may not cross.
+        let expectations: [(&Consortium<'_>, usize, &str); 5] = [
+            (&self.west, MEMBER, &expected_sender_layers(MEMBER, owner)),
+            (&self.west, BRIDGE, &expected_sender_layers(BRIDGE, owner)),
+            (&self.north, BRIDGE, IN_THE_NORTH),
+            (&self.north, MEMBER, IN_THE_NORTH),
+            (&self.inside, MEMBER, BEHIND_THE_AIR_GAP),
+        ];
+
+        let mut rows = Vec::new();
+        for (side, n, expected) in expectations {
+            let place = format!("{} in {}", side.hub(n).site.country, side.name);
+            let layers = eventually(&format!("the event of {} at {place}", event.owner), DEADLINE, || {
+                let layers = event.layers_at(side.hub(n))?;
+                ensure!(layers == expected, "it has `{layers}`, and not `{expected}`");
+                Ok(Some(layers))
+            })?;
+            rows.push(vec![event.owner.clone(), place, layers]);
+        }
+        Ok(rows)
+    }
+
+    fn check_origins(&self, events: &Events) -> Result<()> {
         let origins = [
             (&events.member, &self.north, "AT in west, through SE; origin verified"),
             (&events.bridge, &self.north, "LU in west, through SE; origin verified"),
@@ -133,11 +146,11 @@ impl TransfersScenario<'_> {
             (&events.bridge, &self.inside, "LU in west, through AT; origin verified"),
         ];
         for (event, side, origin) in origins {
-            let shown = side.hub(MEMBER).text(&["show", &event.uuid])?;
-            ensure!(shown.contains(origin), "`cresset show` does not say `{origin}`:\n{shown}");
+            let output = side.hub(MEMBER).text(&["show", &event.uuid])?;
+            ensure!(output.contains(origin), "`cresset show` does not say `{origin}`:\n{output}");
             self.story.say(&format!("`cresset show` in {}: from {origin}", side.name));
         }
-        Ok(events)
+        Ok(())
     }
 
     /// Publishes an event with all layers, addressed to the west's group. `--to` would also deliver TLP:RED, and then nothing of it crosses.
@@ -153,6 +166,7 @@ impl TransfersScenario<'_> {
                 "Tag": [{ "name": tag }],
             })
         };
+
         document["Event"]["Attribute"] = LAYERS.into_iter().map(attribute).collect();
         let file = self.directory.join(format!("event-{}.json", event.owner));
         std::fs::write(&file, document.to_string())?;
@@ -176,37 +190,58 @@ impl TransfersScenario<'_> {
         Ok(())
     }
 
+    /// Checks that the north's auditor can verify where the events came from, and follow one across the bridge.
     pub(super) fn audit(&mut self, events: &Events) -> Result<()> {
         let west = self.west.export("bundles")?;
         let north = self.north.export("bundles")?;
         self.west.verify(&west, &[])?;
-        let option = |name: &str, path: &PathBuf| format!("--partner-{name}={}", path.display());
-        let replay = self.north.verify(&north, &[&option("roster", &self.west.roster())])?;
+
+        // The west's roster alone is enough to verify the origins.
+        let replay = self.north.verify(&north, &[&format!("--partner-roster={}", self.west.roster().display())])?;
         let report = &replay.section("transfers")[0];
         ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
 
-        let both = Vec::from_iter(west.iter().map(|bundle| option("bundle", bundle)));
-        let both = Vec::from_iter(both.iter().map(String::as_str));
-        let ask =
-            |question: &[&str]| audit::ask(self.north.programs, &north, &self.north.id, &[question, &both].concat());
-
-        let report: Value = serde_json::from_str(&ask(&["replay", "--json"])?)?;
-        let verdict = &report["verdict"];
-        let report = &report["transfers"][0];
-        let is_sound =
-            ["WITNESSED", "SIGNED-ONLY"].iter().any(|sound| verdict == *sound) && report["records_found"] == 2;
-        ensure!(is_sound, "with the west's bundles, the verdict is {verdict}: {report}");
+        // With the west's bundles, the auditor also finds the sender's records.
+        let joint_report: Value = serde_json::from_str(&self.ask_joint_audit(&north, &west, &["replay", "--json"])?)?;
+        let verdict = &joint_report["verdict"];
+        let transfer = &joint_report["transfers"][0];
+        let is_clean = verdict == "WITNESSED" || verdict == "SIGNED-ONLY";
+        ensure!(
+            is_clean && transfer["records_found"] == 2,
+            "with the west's bundles, the verdict is {verdict}: {transfer}"
+        );
 
         let uuid = events.member.uuid.as_str();
-        let arrived =
-            audit::rows(&ask(&["transfers", "--json"])?, &["direction", "object", "origin", "proof", "class"])?;
+        self.check_transfer_lists(&north, &west, uuid)?;
+        self.check_journey(&north, &west, uuid)
+    }
+
+    /// Asks `cresset-audit` about the `north`'s bundles, with those of the `west` as its partner's.
+    fn ask_joint_audit(&self, north: &[PathBuf], west: &[PathBuf], question: &[&str]) -> Result<String> {
+        let options = Vec::from_iter(west.iter().map(|bundle| format!("--partner-bundle={}", bundle.display())));
+        let mut arguments = question.to_vec();
+        arguments.extend(options.iter().map(String::as_str));
+        audit::ask(self.north.programs, north, &self.north.id, &arguments)
+    }
+
+    /// Checks that the auditors of both sides list the event and its withdrawal.
+    fn check_transfer_lists(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
+        let imports = self.ask_joint_audit(north, west, &["transfers", "--json"])?;
+        let arrived = audit::rows(&imports, &["direction", "object", "origin", "proof", "class"])?;
         let expected = format!("arrived {uuid} AT verified personal-data");
         ensure!(arrived.len() == 2 && arrived.contains(&expected), "`transfers` lists {arrived:?}");
-        let left = audit::ask(self.west.programs, &west, &self.west.id, &["transfers", "--json"])?;
-        let left = audit::rows(&left, &["direction", "hub", "partner", "item", "object"])?;
+
+        let exports = audit::ask(self.west.programs, west, &self.west.id, &["transfers", "--json"])?;
+        let left = audit::rows(&exports, &["direction", "hub", "partner", "item", "object"])?;
         for item in ["object", "withdrawal"] {
             ensure!(left.contains(&format!("left LU north {item} {uuid}")), "in the west, `transfers` lists {left:?}");
         }
+        Ok(())
+    }
+
+    /// Checks that the event's journey has its steps in both consortia, and prints it.
+    fn check_journey(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
+        let ask = |question: &[&str]| self.ask_joint_audit(north, west, question);
         let steps = audit::rows(&ask(&["journey", uuid, "--json"])?, &["hub", "step"])?;
         let expected = [
             "west/AT decided",
@@ -217,6 +252,7 @@ impl TransfersScenario<'_> {
             "SE withdrew",
         ];
         ensure!(expected.iter().all(|step| steps.iter().any(|shown| shown == step)), "`journey` shows {steps:?}");
+
         self.story.quote(audit::without_evidence(&ask(&["transfers"])?));
         let journey = ask(&["journey", uuid])?;
         for partner in [self.north.name, self.bridge_tap.name] {
@@ -230,10 +266,10 @@ impl TransfersScenario<'_> {
         for (tap, expected) in [(&self.bridge_tap, IN_BRIDGE_FILES), (&self.air_gap_tap, BEHIND_THE_AIR_GAP)] {
             let plaintexts = tap.plaintexts()?;
             for event in [&events.member, &events.bridge] {
-                let has = event.layers_in(&plaintexts.concat());
+                let layers = event.layers_in(&plaintexts.concat());
                 ensure!(
-                    has == expected,
-                    "the files of `{}` have `{has}` of {}, not `{expected}`",
+                    layers == expected,
+                    "the files of `{}` have `{layers}` of {}, not `{expected}`",
                     tap.name,
                     event.owner
                 );
@@ -242,4 +278,10 @@ impl TransfersScenario<'_> {
         }
         Ok(())
     }
+}
+
+/// The layers that a hub of the west has of an event. Only its owner has TLP:RED and the victim.
+fn expected_sender_layers(sender: usize, owner: usize) -> String {
+    let layers = LAYERS.iter().map(|(layer, _)| *layer);
+    Vec::from_iter(layers.filter(|layer| sender == owner || !["red", "victim"].contains(layer))).join(" ")
 }

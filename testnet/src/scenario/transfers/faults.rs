@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use cresset_sim::SeededRandom;
 use serde_json::{Value, json};
 
-use super::spool::FileInTransit;
+use super::spool::{FileInTransit, Spool};
 use super::{TransfersScenario, carry_until};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
 use crate::eventually::eventually;
@@ -39,23 +39,115 @@ enum FileDeliveryFault {
 /// The version of each object that a hub serves, by UUID.
 type ServedObjectVersions = BTreeMap<String, u64>;
 
+/// The transfer files that each fault has hit.
+#[derive(Default)]
+struct FaultyDeliveries {
+    /// The number of all files, with or without a fault.
+    file_count: usize,
+    lost: Vec<FileInTransit>,
+    repeated: Vec<FileInTransit>,
+    late: Vec<FileInTransit>,
+}
+
+/// A file that the receiver must set aside.
+struct BadFile {
+    name: &'static str,
+    bytes: Vec<u8>,
+    /// A part of the cause that the receiver must give.
+    cause: &'static str,
+}
+
+impl BadFile {
+    /// Whether it is among the `set_aside` files of a transfer's status, with the right cause.
+    fn is_listed_in(&self, set_aside: &[Value]) -> bool {
+        let name = self.name;
+        let entry = set_aside.iter().find(|entry| entry["file"] == format!("{name}.transfer.set-aside"));
+        entry.and_then(|entry| entry["cause"].as_str()).is_some_and(|cause| cause.contains(self.cause))
+    }
+}
+
 impl TransfersScenario<'_> {
+    /// Loses, repeats and delays files on the bridge, and checks that the receiver reports the gaps and that a
+    /// resend repairs them.
     pub(super) fn inject_delivery_faults(&mut self, seed: u64) -> Result<()> {
+        let FaultyDeliveries { file_count, lost, repeated, late } = self.send_changes_with_faults(seed)?;
+        let lost_numbers = numbers(&lost)?;
+        let repeated_numbers = numbers(&repeated)?;
+        let late_numbers = numbers(&late)?;
+        let has_enough_faults = lost_numbers.len() >= 3 && repeated_numbers.len() >= 3 && late_numbers.len() >= 3;
+        ensure!(file_count >= CHANGES && has_enough_faults, "only {file_count} files");
+        self.story.say(&format!(
+            "Of {file_count} files, {lost_numbers:?} are lost, {repeated_numbers:?} come twice and {late_numbers:?} late."
+        ));
+
+        // The late files close their gaps even in reverse order; those of the lost files remain.
+        self.wait_for_gaps(&(&lost_numbers | &late_numbers))?;
+        for file in late.iter().chain(&repeated).rev() {
+            self.bridge.deliver(file)?;
+        }
+        self.wait_for_gaps(&lost_numbers)?;
+        self.story.quote(&self.north.hub(BRIDGE).text(&["transfer", "status"])?);
+        let expected = holdings(self.west.hub(MEMBER))?;
+        ensure!(holdings(self.north.hub(BRIDGE))? != expected, "the lost files made no difference");
+
+        // The receiver's status has the command that the sender must run.
+        let status = consortium::incoming(self.north.hub(BRIDGE), self.west.name)?;
+        let command = status["missing"][0]["resend"].as_str().context("the status names no command")?;
+        self.west.hub(BRIDGE).run(&Vec::from_iter(command.split(' ').skip(1)), &[0])?;
+        carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
+            Ok(gaps(hub)?.is_empty().then_some(()))
+        })?;
+
+        // Deliver the lost files late. They must not restore old or withdrawn versions.
+        for file in &lost {
+            self.bridge.deliver(file)?;
+        }
+        self.wait_for_gaps(&BTreeSet::new())?;
+        self.north.network.wait_until_equal()?;
+
+        self.check_all_sides_serve(&expected)
+    }
+
+    /// Checks that the receiving hubs serve the `expected` versions, and that their content has crossed the bridge unchanged.
+    fn check_all_sides_serve(&mut self, expected: &ServedObjectVersions) -> Result<()> {
+        let check_versions = |hub: Hub<'_>| {
+            let served = holdings(hub)?;
+            ensure!(served == *expected, "it serves {served:?}, and Austria {expected:?}");
+            Ok(Some(()))
+        };
+        carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", check_versions)?;
+        carry_until(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
+        carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
+
+        for uuid in (0..CHANGES).map(|n| event(n, n).0).filter(|uuid| expected.contains_key(uuid)) {
+            let content = |hub: Hub<'_>| hub.show(&uuid).map(|shown| shown.map(|shown| shown.native));
+            let sent = content(self.west.hub(BRIDGE))?;
+            let arrived = content(self.north.hub(MEMBER))?;
+            ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
+        }
+
+        self.story.say(&format!("After the resend, all sides serve the same {} objects and versions.", expected.len()));
+        Ok(())
+    }
+
+    /// Publishes, revises and withdraws events in the west, and applies a fault to some of the files. Kills each bridge once.
+    fn send_changes_with_faults(&mut self, seed: u64) -> Result<FaultyDeliveries> {
         let mut random = SeededRandom::new(seed);
         let faults = choose_faults(&mut random);
+        let [kill_sender_at, kill_receiver_at] = KILLS;
         let mut changeable = Vec::new();
-        let mut lost = Vec::new();
-        let mut repeated = Vec::new();
-        let mut late = Vec::new();
-        let mut files = 0;
-        let mut items = items_sent(self.west.hub(BRIDGE))?;
+        let mut deliveries = FaultyDeliveries::default();
+        let mut item_count = items_sent(self.west.hub(BRIDGE))?;
+
         for n in 0..CHANGES {
             let fault = faults.get(&n).copied();
             match CYCLE[n % CYCLE.len()] {
                 Change::Publish => {
                     self.publish_version(n, n)?;
                     // Never change a lost object again, so that only the resend can repair it.
-                    changeable.extend((fault != Some(FileDeliveryFault::Lost)).then_some(n));
+                    if fault != Some(FileDeliveryFault::Lost) {
+                        changeable.push(n);
+                    }
                 }
                 Change::Revise => self.publish_version(*random.pick(&changeable), n)?,
                 Change::Withdraw => {
@@ -63,73 +155,42 @@ impl TransfersScenario<'_> {
                     withdrawal::withdraw(self.west.hub(MEMBER), &event(object, n).0, "error", "a false positive")?;
                 }
             }
-            if n == KILLS[0] {
+
+            if n == kill_sender_at {
                 self.west.arrives(BRIDGE, &event(n, n).0)?;
                 self.west.network.kill(BRIDGE)?;
                 self.west.network.restart(BRIDGE)?;
             }
-            let before = items;
-            items = self.west.network.wait(BRIDGE, "the next file", DEADLINE, |hub| {
-                Ok(Some(items_sent(hub)?).filter(|items| *items > before))
+
+            // Waiting here gives each change a file of its own.
+            item_count = self.west.network.wait(BRIDGE, "the next file", DEADLINE, |hub| {
+                let new_count = items_sent(hub)?;
+                Ok((new_count > item_count).then_some(new_count))
             })?;
-            for parcel in self.bridge.collect()? {
-                files += 1;
-                if fault.is_none_or(|fault| fault == FileDeliveryFault::Repeated) {
-                    self.bridge.deliver(&parcel)?;
-                }
-                match fault {
-                    Some(FileDeliveryFault::Lost) => lost.push(parcel),
-                    Some(FileDeliveryFault::Repeated) => repeated.push(parcel),
-                    Some(FileDeliveryFault::Late) => late.push(parcel),
-                    None => {}
-                }
-            }
-            if n == KILLS[1] {
+            self.deliver_with_fault(fault, &mut deliveries)?;
+
+            if n == kill_receiver_at {
                 self.north.network.kill(BRIDGE)?;
                 self.north.network.restart(BRIDGE)?;
             }
         }
-        let gone = numbers(&lost)?;
-        let again = numbers(&repeated)?;
-        let behind = numbers(&late)?;
-        ensure!(files >= CHANGES && [&gone, &again, &behind].iter().all(|some| some.len() >= 3), "only {files} files");
-        self.story.say(&format!("Of {files} files, {gone:?} are lost, {again:?} come twice and {behind:?} late."));
+        Ok(deliveries)
+    }
 
-        self.wait_for_gaps(&(&gone | &behind))?;
-        for parcel in late.iter().chain(&repeated).rev() {
-            self.bridge.deliver(parcel)?;
+    /// Takes the bridge's new files, and delivers or keeps them as `fault` requires.
+    fn deliver_with_fault(&self, fault: Option<FileDeliveryFault>, deliveries: &mut FaultyDeliveries) -> Result<()> {
+        for file in self.bridge.collect()? {
+            deliveries.file_count += 1;
+            match fault {
+                None => self.bridge.deliver(&file)?,
+                Some(FileDeliveryFault::Repeated) => {
+                    self.bridge.deliver(&file)?;
+                    deliveries.repeated.push(file);
+                }
+                Some(FileDeliveryFault::Lost) => deliveries.lost.push(file),
+                Some(FileDeliveryFault::Late) => deliveries.late.push(file),
+            }
         }
-        self.wait_for_gaps(&gone)?;
-        self.story.quote(&self.north.hub(BRIDGE).text(&["transfer", "status"])?);
-        let truth = holdings(self.west.hub(MEMBER))?;
-        ensure!(holdings(self.north.hub(BRIDGE))? != truth, "the lost files made no difference");
-
-        let status = consortium::incoming(self.north.hub(BRIDGE), self.west.name)?;
-        let command = status["missing"][0]["resend"].as_str().context("the status names no command")?;
-        self.west.hub(BRIDGE).run(&Vec::from_iter(command.split(' ').skip(1)), &[0])?;
-        carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
-            Ok(gaps(hub)?.is_empty().then_some(()))
-        })?;
-        // Deliver the lost files late. They must not restore old or withdrawn versions.
-        lost.iter().try_for_each(|parcel| self.bridge.deliver(parcel))?;
-        self.wait_for_gaps(&BTreeSet::new())?;
-        self.north.network.wait_until_equal()?;
-
-        let equal = |hub: Hub<'_>| {
-            let held = holdings(hub)?;
-            ensure!(held == truth, "it serves {held:?}, and Austria {truth:?}");
-            Ok(Some(()))
-        };
-        carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", equal)?;
-        carry_until(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", equal)?;
-        carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", equal)?;
-        for uuid in (0..CHANGES).map(|n| event(n, n).0).filter(|uuid| truth.contains_key(uuid)) {
-            let content = |hub: Hub<'_>| hub.show(&uuid).map(|shown| shown.map(|shown| shown.native));
-            let sent = content(self.west.hub(BRIDGE))?;
-            let arrived = content(self.north.hub(MEMBER))?;
-            ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
-        }
-        self.story.say(&format!("After the resend, all sides serve the same {} objects and versions.", truth.len()));
         Ok(())
     }
 
@@ -160,52 +221,78 @@ impl TransfersScenario<'_> {
             let status = consortium::incoming(hub, "west")?;
             Ok((holdings(hub)?, status["totals"].clone(), status["last_file"].clone(), status["missing"].clone()))
         };
+
+        // One event makes a file on each route. The bridge's file is foreign to the isolated hub.
         self.inside
             .network
             .wait(MEMBER, "the last import", DEADLINE, |_| Ok(self.air_gap.is_drained()?.then_some(())))?;
         self.publish_version(CHANGES, CHANGES)?;
-        let [sound, foreign] = [&self.air_gap, &self.bridge]
-            .map(|spool| eventually("a file", DEADLINE, || Ok(Some(spool.collect()?).filter(|some| !some.is_empty()))));
+        let sound = wait_for_files(&self.air_gap);
+        let foreign = wait_for_files(&self.bridge);
         let sound = sound?;
         let foreign = foreign?;
+
         let before = state()?;
-        let mut damaged = sound[0].bytes.clone();
-        let mut truncated = sound[0].bytes.clone();
-        damaged[truncated.len() / 2] ^= 1;
-        truncated.truncate(damaged.len() / 2);
-        let bad = [
-            ("damaged", damaged, "is damaged: segment"),
-            ("foreign", foreign[0].bytes.clone(), "does not belong to this import: it is encrypted to the key"),
-            ("truncated", truncated, "ends too soon"),
-        ];
-        for (name, bytes, _) in &bad {
+        let bad_files = build_bad_files(&sound[0], &foreign[0]);
+        for BadFile { name, bytes, .. } in &bad_files {
             self.air_gap.deliver(&FileInTransit { name: format!("{name}.transfer"), bytes: bytes.clone() })?;
         }
+
         // A file that ends too soon may still be arriving, so it goes last.
-        for (seconds, count) in PATIENCE_S.into_iter().zip([2, 3]) {
-            self.inside.network.wait(MEMBER, "the files to be read", DEADLINE, |hub| {
-                Ok((consortium::incoming(hub, "west")?["target"]["backlog"] != 0).then_some(()))
-            })?;
-            clock.set_to(clock.now()? + seconds)?;
-            self.inside.network.wait(MEMBER, "files to be set aside", DEADLINE, |hub| {
-                let status = consortium::incoming(hub, "west")?;
-                let aside = status["set_aside"].as_array().context("no list of files")?;
-                let is_aside = |(name, _, cause): &(&str, Vec<u8>, &str)| {
-                    let file = aside.iter().find(|file| file["file"] == format!("{name}.transfer.set-aside"));
-                    file.and_then(|file| file["cause"].as_str()).is_some_and(|said| said.contains(cause))
-                };
-                ensure!(aside.len() == count && bad[..count].iter().all(is_aside), "these are: {aside:?}");
-                Ok(Some(()))
-            })?;
-        }
+        let [invalid_patience_s, truncated_patience_s] = PATIENCE_S;
+        self.wait_until_set_aside(clock, invalid_patience_s, &bad_files[..2])?;
+        self.wait_until_set_aside(clock, truncated_patience_s, &bad_files)?;
         self.story.quote(&hub.text(&["transfer", "status"])?);
         let after = state()?;
         ensure!(after == before, "they changed {before:?} to {after:?}");
-        sound.iter().try_for_each(|parcel| self.air_gap.deliver(parcel))?;
+
+        for file in &sound {
+            self.air_gap.deliver(file)?;
+        }
         carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| hub.show(&uuid))?;
         self.story.say("They have no effect, and a valid file is imported afterwards.");
         Ok(())
     }
+
+    /// Advances the isolated hub's clock by `seconds`, and waits until it has set aside exactly the `expected` files.
+    fn wait_until_set_aside(&mut self, clock: &ShiftedClock, seconds: i64, expected: &[BadFile]) -> Result<()> {
+        self.inside.network.wait(MEMBER, "the files to be read", DEADLINE, |hub| {
+            Ok((consortium::incoming(hub, "west")?["target"]["backlog"] != 0).then_some(()))
+        })?;
+
+        clock.set_to(clock.now()? + seconds)?;
+        self.inside.network.wait(MEMBER, "files to be set aside", DEADLINE, |hub| {
+            let status = consortium::incoming(hub, "west")?;
+            let entries = status["set_aside"].as_array().context("no list of files")?;
+            let has_all = expected.iter().all(|file| file.is_listed_in(entries));
+            ensure!(entries.len() == expected.len() && has_all, "these are: {entries:?}");
+            Ok(Some(()))
+        })
+    }
+}
+
+fn wait_for_files(spool: &Spool) -> Result<Vec<FileInTransit>> {
+    eventually("a file", DEADLINE, || {
+        let files = spool.collect()?;
+        Ok((!files.is_empty()).then_some(files))
+    })
+}
+
+/// Returns a damaged, a foreign and a truncated file, in this order.
+fn build_bad_files(sound: &FileInTransit, foreign: &FileInTransit) -> [BadFile; 3] {
+    let middle = sound.bytes.len() / 2;
+    let mut damaged = sound.bytes.clone();
+    damaged[middle] ^= 1;
+
+    [
+        BadFile { name: "damaged", bytes: damaged, cause: "is damaged: segment" },
+        BadFile {
+            name: "foreign",
+            bytes: foreign.bytes.clone(),
+            cause: "does not belong to this import: it is encrypted to the key",
+        },
+        BadFile { name: "truncated", bytes: sound.bytes[..middle].to_vec(), cause: "ends too soon" },
+    ]
 }
 
 /// Assigns each fault to one change of each kind, which is about a tenth of the files.

@@ -38,14 +38,18 @@ struct TransfersScenario<'a> {
     air_gap_tap: InspectingReceiver,
 }
 
-/// Runs the scenario in a new directory. The seed chooses the files that go astray.
+/// Transfers events over a bridge and an air gap, with faults on the way. `seed` chooses the files that the faults
+/// hit.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
     let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
     let inside = consortium::lay_out(directory, "inside", &["AT"])?;
+
+    // The isolated hub has no peers, so its clock can jump past timeouts.
     let mut isolated = programs.clone();
     isolated.clock = ShiftedClock::create(directory).ok();
+
     let story = StepReporter::new();
     println!("Transfers: from the west (AT, bridge LU) to the north (FI, bridge SE), and from AT over an air gap.");
 
@@ -56,7 +60,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
             Consortium::start("inside", &isolated, &inside)?,
         ))
     })?;
-    let mut scene = TransfersScenario {
+    let mut scenario = TransfersScenario {
         story: &story,
         directory,
         west,
@@ -67,19 +71,23 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         bridge_tap: InspectingReceiver::create(directory, "bridge-tap")?,
         air_gap_tap: InspectingReceiver::create(directory, "air-gap-tap")?,
     };
-    story.step("List the partners, and set up the transfers", || scene.connect())?;
-    let events = story.step("Two events cross, redacted by both policies", || scene.cross())?;
-    story.step("The withdrawal of one crosses", || scene.withdraw(&events))?;
-    story.step("The far auditor verifies the origin", || scene.audit(&events))?;
+
+    story.step("List the partners, and set up the transfers", || scenario.connect())?;
+    let events = story.step("Two events cross, redacted by both policies", || scenario.cross())?;
+    story.step("The withdrawal of one crosses", || scenario.withdraw(&events))?;
+    story.step("The far auditor verifies the origin", || scenario.audit(&events))?;
     story.step("Files are lost, repeated and late, and both bridges are killed", || {
-        scene.inject_delivery_faults(seed)
+        scenario.inject_delivery_faults(seed)
     })?;
-    story.step("A damaged, a truncated and a foreign file", || scene.set_aside(isolated.clock.as_ref()))?;
-    story.step("No file has what must not cross", || scene.search_files(&events))?;
-    [scene.west, scene.north, scene.inside].iter_mut().try_for_each(|side| side.network.stop_all())
+    story.step("A damaged, a truncated and a foreign file", || scenario.set_aside(isolated.clock.as_ref()))?;
+    story.step("No file has what must not cross", || scenario.search_files(&events))?;
+
+    [scenario.west, scenario.north, scenario.inside].iter_mut().try_for_each(|side| side.network.stop_all())
 }
 
 impl TransfersScenario<'_> {
+    /// Lists the partners in each roster, and configures the transfers from the west over the bridge and the air
+    /// gap.
     fn connect(&mut self) -> Result<()> {
         let Self { west, north, inside, .. } = self;
         west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;
@@ -87,11 +95,13 @@ impl TransfersScenario<'_> {
         north.appoint_bridge(&[(west.name, &west.id)])?;
         inside.change_roster(&inside.partner((west.name, &west.id), MEMBER, "amber+strict")?)?;
 
+        // The bridge: from Luxembourg to the north.
         let sender = west.hub(BRIDGE);
         let key = consortium::receive_from(north.hub(BRIDGE), west.name, &self.bridge.to)?;
         consortium::send_to(sender, north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
         self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)?;
 
+        // The air gap: from Austria to the isolated hub, with what one constituent account may read.
         let sender = west.hub(MEMBER);
         let key = consortium::receive_from(inside.hub(MEMBER), west.name, &self.air_gap.to)?;
         consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
@@ -110,18 +120,18 @@ impl TransfersScenario<'_> {
     }
 }
 
-/// Keeps delivering a spool's files until `look` returns a value.
+/// Keeps delivering a spool's files until `probe` returns a value.
 fn carry_until<T>(
     spool: &Spool,
     (network, n): (&mut Network<'_>, usize),
     what: &str,
-    mut look: impl FnMut(Hub<'_>) -> Result<Option<T>>,
+    mut probe: impl FnMut(Hub<'_>) -> Result<Option<T>>,
 ) -> Result<T> {
     const PAUSE: Duration = Duration::from_millis(150);
     network.wait(n, what, DEADLINE, |hub| {
         spool.carry()?;
         // Poll slowly: each check starts processes that compete with the hubs for CPU.
         std::thread::sleep(PAUSE);
-        look(hub)
+        probe(hub)
     })
 }

@@ -16,14 +16,19 @@ use crate::{fixture, matching, withdrawal};
 const FIRST_OLD: usize = 2;
 const VALUE: &str = "quiet-relay.example.org";
 
+/// Checks that hubs of earlier releases keep working in a consortium whose other hubs use a bridge and private
+/// matching.
+///
 /// There is a hub for each of `old`, or a single one with the current programs.
 pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Programs], directory: &Path) -> Result<()> {
     let old = if old.is_empty() { std::slice::from_ref(current) } else { old };
     let countries = Vec::from_iter(COUNTRIES.iter().take(FIRST_OLD + old.len()).map(|(country, _)| *country));
-    let ours = consortium::lay_out(directory, "west", &countries)?;
-    let theirs = consortium::lay_out(directory, "north", &["FI", "SE"])?;
-    let mut west = Consortium::start("west", &old[0], &ours)?;
-    let mut north = Consortium::start("north", current, &theirs)?;
+    let west_topology = consortium::lay_out(directory, "west", &countries)?;
+    let north_topology = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+
+    // The first of the old releases founds the west; then each hub gets its own programs.
+    let mut west = Consortium::start("west", &old[0], &west_topology)?;
+    let mut north = Consortium::start("north", current, &north_topology)?;
     west.programs = current;
     for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
         if programs.directory() != old[0].directory() {
@@ -31,36 +36,19 @@ pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Prog
             west.reconfigure(n)?;
         }
     }
-    west.appoint_bridge(&[(north.name, &north.id)])?;
-    north.appoint_bridge(&[(west.name, &west.id)])?;
-    // The north publishes seed trees, which the bridge must convert for wire version 1.
-    west.change_roster(&["--roles=AT=matching", "--roles=LU=bridge,matching", "--wire-version=1"].map(str::to_owned))?;
-    consortium::link(&west, &north)?;
-    consortium::link(&north, &west)?;
-    west.hub(BRIDGE).site.append_config("[matching]")?;
-    west.reconfigure(BRIDGE)?;
-    north.reconfigure(BRIDGE)?;
+    set_up_bridge_and_matching(&mut west, &mut north)?;
 
+    // An event crosses the bridge to each old hub, and one from each.
     let (imported, file) = fixture::write_small(directory, "from the north")?;
     north.hub(MEMBER).publish(&file, &[])?;
-    let olds = FIRST_OLD..countries.len();
-    for n in olds.clone() {
+    for (n, country) in countries.iter().enumerate().skip(FIRST_OLD) {
         west.arrives(n, &imported)?;
-        let (uuid, file) = fixture::write_small(directory, &format!("from {}", countries[n]))?;
+        let (uuid, file) = fixture::write_small(directory, &format!("from {country}"))?;
         west.hub(n).publish(&file, &[])?;
         north.arrives(MEMBER, &uuid)?;
     }
 
-    west.network.wait_until_equal()?;
-    let before = olds.clone().map(|n| what_it_has(west.hub(n))).collect::<Result<Vec<_>>>()?;
-    matching::hold(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
-    matching::refresh(&mut west.network, BRIDGE, MEMBER)?;
-    matching::query(west.hub(MEMBER), &["ask", VALUE, "--wait=90s"])?.expect("match", "LU match")?;
-    west.network.wait_until_equal()?;
-    for (n, before) in olds.zip(before) {
-        let after = what_it_has(west.hub(n))?;
-        ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
-    }
+    check_match_leaves_old_hubs_unchanged(&mut west, &countries, directory)?;
 
     withdrawal::withdraw(north.hub(MEMBER), &imported, "error", "a false positive")?;
     for n in 0..countries.len() {
@@ -69,6 +57,7 @@ pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Prog
             west.drops_at(n, &imported)?;
         }
     }
+
     let bundles = west.export("bundles")?;
     west.verify(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
     story.say(&format!(
@@ -76,8 +65,43 @@ pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Prog
          between two other hubs. Those that support withdrawals apply the partner's. All bundles verify.",
         countries[FIRST_OLD..].join(", ")
     ));
+
     west.network.stop_all()?;
     north.network.stop_all()
+}
+
+fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<'_>) -> Result<()> {
+    west.appoint_bridge(&[(north.name, &north.id)])?;
+    north.appoint_bridge(&[(west.name, &west.id)])?;
+    // The north publishes seed trees, which the bridge must convert for wire version 1.
+    west.change_roster(&["--roles=AT=matching", "--roles=LU=bridge,matching", "--wire-version=1"].map(str::to_owned))?;
+
+    consortium::link(west, north)?;
+    consortium::link(north, west)?;
+    west.hub(BRIDGE).site.append_config("[matching]")?;
+    west.reconfigure(BRIDGE)?;
+    north.reconfigure(BRIDGE)
+}
+
+fn check_match_leaves_old_hubs_unchanged(
+    west: &mut Consortium<'_>,
+    countries: &[&str],
+    directory: &Path,
+) -> Result<()> {
+    let old_hubs = FIRST_OLD..countries.len();
+    west.network.wait_until_equal()?;
+    let before = old_hubs.clone().map(|n| what_it_has(west.hub(n))).collect::<Result<Vec<_>>>()?;
+
+    matching::hold(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
+    matching::refresh(&mut west.network, BRIDGE, MEMBER)?;
+    matching::query(west.hub(MEMBER), &["ask", VALUE, "--wait=90s"])?.expect("match", "LU match")?;
+
+    west.network.wait_until_equal()?;
+    for (n, before) in old_hubs.zip(before) {
+        let after = what_it_has(west.hub(n))?;
+        ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
+    }
+    Ok(())
 }
 
 /// How many objects a hub has, and what it holds back; every release answers this.

@@ -24,14 +24,18 @@ const CONFIRMATION_SECONDS: i64 = 61;
 /// The variable with a value that the release sent in a patch while one hub was stopped.
 const MISSED_VALUE: &str = "missed-value";
 
-/// Unpacks the release into `root`, and runs every hub whose data it holds.
+/// Unpacks a release into `root`, and checks that its hubs connect, catch up, publish and pass an audit with the
+/// `current` programs.
 pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
     let unpacked = UnpackedRelease::create(current, release, root)?;
     let missed = unpacked.variable(MISSED_VALUE).map(str::to_owned);
     let UnpackedRelease { topology, programs, .. } = unpacked;
     let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
+
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    let stored = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
+    let stored_leaves = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
+
+    // The archived roster has the ports of another machine.
     let roster = list_new_endpoints(&programs, &topology, consortium)?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
     network.wait_until_connected()?;
@@ -51,33 +55,42 @@ pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, ro
     }
     let names = Vec::from_iter(topology.hubs.iter().map(|site| site.name.as_str())).join(", ");
     story.say(&format!(
-        "{names}: {stored} leaves at the start. A new roster is in force, and new events are at every hub."
+        "{names}: {stored_leaves} leaves at the start. A new roster is in force, and new events are at every hub."
     ));
 
+    check_audit(story, &programs, &topology, &network, consortium, root)?;
+    network.stop_all()
+}
+
+/// Audits the logs from their first leaf. The verdict must be WITNESSED, or SIGNED-ONLY if there is just one hub.
+fn check_audit(
+    story: &StepReporter,
+    programs: &Programs,
+    topology: &Topology,
+    network: &Network<'_>,
+    consortium: &str,
+    root: &Path,
+) -> Result<()> {
     let bundles = root.join("new-bundles");
     if let [site] = topology.hubs.as_slice() {
         // Nobody is there to confirm the new leaves.
         network.hub(0).export(&bundles)?;
-        let replay = audit::replay(&programs, &[bundles], consortium, None)?;
+        let replay = audit::replay(programs, &[bundles], consortium, None)?;
         ensure!(replay.verdict == "SIGNED-ONLY", "the audit verdict is {}:{}", replay.verdict, replay.findings());
         story
             .say(&format!("From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.", site.name));
-    } else {
-        let clock = programs.clock.as_ref().context("the programs have no clock")?;
-        let until = clock.now()?;
-        clock.set_to(until + CONFIRMATION_SECONDS)?;
-        let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
-        audit::wait_until_witnessed(
-            &programs,
-            &network,
-            &bundles,
-            consortium,
-            until.unsigned_abs(),
-            partner.as_deref(),
-        )?;
-        story.say("From the first leaf: WITNESSED.");
+        return Ok(());
     }
-    network.stop_all()
+
+    // Skip the minute in which the hubs confirm each other's logs.
+    let clock = programs.clock.as_ref().context("the programs have no clock")?;
+    let until = clock.now()?;
+    clock.set_to(until + CONFIRMATION_SECONDS)?;
+
+    let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
+    audit::wait_until_witnessed(programs, network, &bundles, consortium, until.unsigned_abs(), partner.as_deref())?;
+    story.say("From the first leaf: WITNESSED.");
+    Ok(())
 }
 
 /// The archived officers sign a roster with the hubs' ports on this machine; returns its file.

@@ -65,38 +65,37 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
     let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
     let story = StepReporter::new();
     println!("Bridged: the west (AT, EE, bridge LU) and the north (FI, bridge SE). FI must serve what EE serves.");
-    let mut scene = story.step("Create two consortia with a bridge", || {
-        let mut scene = BridgedScenario {
+
+    let mut scenario = story.step("Create two consortia with a bridge", || {
+        let mut scenario = BridgedScenario {
             directory,
             west: Consortium::start("west", &programs, &west)?,
             north: Consortium::start("north", partner.as_ref().unwrap_or(&programs), &north)?,
             tap: InspectingReceiver::create(directory, "tap")?,
             events: BTreeSet::new(),
         };
-        scene.connect()?;
-        Ok(scene)
+        scenario.connect()?;
+        Ok(scenario)
     })?;
-    let all =
-        if partner.is_some() { BridgedScenarioPart::WITH_OLD_PARTNER } else { BridgedScenarioPart::value_variants() };
-    for part in if only.is_empty() { all } else { only } {
+
+    let parts = if !only.is_empty() {
+        only
+    } else if partner.is_some() {
+        BridgedScenarioPart::WITH_OLD_PARTNER
+    } else {
+        BridgedScenarioPart::value_variants()
+    };
+    for part in parts {
+        // A part's help text on the command line is also the title of its step.
         let title = part.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
         story.step(&title.unwrap_or_default(), || {
-            match part {
-                BridgedScenarioPart::Withdrawal => scene.withdrawal(),
-                BridgedScenarioPart::Correction => scene.correction(),
-                BridgedScenarioPart::Messages => scene.messages(),
-                BridgedScenarioPart::Suspension => scene.suspension(),
-                BridgedScenarioPart::Quorum => scene.quorum(),
-                BridgedScenarioPart::Compromise => scene.compromise(),
-                BridgedScenarioPart::Resend => scene.resend(),
-                BridgedScenarioPart::Restore => scene.restore(),
-                BridgedScenarioPart::Erasure => scene.erasure(),
-            }?;
-            scene.converge()
+            scenario.run_part(*part)?;
+            scenario.converge()
         })?;
     }
-    scene.west.network.stop_all()?;
-    scene.north.network.stop_all()
+
+    scenario.west.network.stop_all()?;
+    scenario.north.network.stop_all()
 }
 
 impl BridgedScenario<'_> {
@@ -109,6 +108,20 @@ impl BridgedScenario<'_> {
         tap.attach(west.hub(BRIDGE), BRIDGE_ACCOUNT)?;
         west.reconfigure(BRIDGE)?;
         north.reconfigure(BRIDGE)
+    }
+
+    fn run_part(&mut self, part: BridgedScenarioPart) -> Result<()> {
+        match part {
+            BridgedScenarioPart::Withdrawal => self.withdrawal(),
+            BridgedScenarioPart::Correction => self.correction(),
+            BridgedScenarioPart::Messages => self.messages(),
+            BridgedScenarioPart::Suspension => self.suspension(),
+            BridgedScenarioPart::Quorum => self.quorum(),
+            BridgedScenarioPart::Compromise => self.compromise(),
+            BridgedScenarioPart::Resend => self.resend(),
+            BridgedScenarioPart::Restore => self.restore(),
+            BridgedScenarioPart::Erasure => self.erasure(),
+        }
     }
 
     /// Writes events into one file.
@@ -145,9 +158,11 @@ impl BridgedScenario<'_> {
             let list: Value = hub.ask(&["list", "--limit", "1000"])?;
             let objects = list["objects"].as_array().context("no list of objects")?.iter();
             let objects = objects.filter(|object| !only_green || object["tlp"] == "TLP:GREEN");
-            let versions = objects.filter_map(|it| Some((it["uuid"].as_str()?.to_owned(), it["version"].as_u64()?)));
+            let versions =
+                objects.filter_map(|entry| Some((entry["uuid"].as_str()?.to_owned(), entry["version"].as_u64()?)));
             Ok(versions.filter(|(uuid, _)| self.events.contains(uuid)).collect())
         };
+
         self.north.network.wait(MEMBER, "what the near hub serves", DEADLINE, |hub| {
             let near = served(self.west.hub(NEAR), true)?;
             let far = served(hub, false)?;

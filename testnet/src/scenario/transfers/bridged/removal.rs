@@ -19,19 +19,25 @@ impl BridgedScenario<'_> {
         self.cross(MEMBER, "stays")?;
         self.west.arrives(NEAR, &northern)?;
         self.converge()?;
+
         withdraw(self.north.hub(MEMBER), &northern, "error", "exercise")?;
         uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| withdraw(owner, uuid, class, "exercise"))?;
         uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| self.is_withdrawn_as(uuid, class))?;
         self.west.drops(&northern)
     }
 
+    /// Rectifies one mailbox and erases another, and checks that the far hub gets the corrected version each time.
     pub(super) fn correction(&mut self) -> Result<()> {
-        let [wrong, right, erased, kept] =
-            ["wrnog@post.example", "right@post.example", "gone@post.example", "kept@post.example"];
+        let wrong = "wrnog@post.example";
+        let right = "right@post.example";
+        let erased = "gone@post.example";
+        let kept = "kept@post.example";
+
         let owner = self.west.hub(MEMBER);
         let events = [1, 2, 3].map(|n| with_mailboxes(&format!("corrected {n}"), &[wrong, erased, kept]));
         let uuids = self.publish_all(owner, &events)?;
         self.converge()?;
+
         let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
         let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
         for (command, gone) in [(rectify, wrong), (erase, erased)] {
@@ -39,6 +45,7 @@ impl BridgedScenario<'_> {
             self.stop_releases()?;
             owner.text(command)?;
             uuids.iter().try_for_each(|uuid| self.north.drops(uuid))?;
+
             self.start_releases()?;
             for uuid in &uuids {
                 let far = self.north.arrives(MEMBER, uuid)?.native.to_string();
@@ -56,56 +63,74 @@ impl BridgedScenario<'_> {
             (self.west.hub(MEMBER), Some("`north` may have this object and is not told")),
             (self.west.hub(NEAR), None),
         ];
+
         for (hub, expected) in reporters {
             let sent: Value = hub.ask(&["alert", "false-positive", &uuid, "--text", "Shared hosting"])?;
             let warnings = sent["warnings"].to_string();
-            let is_right = expected.map_or(warnings == "[]", |expected| warnings.contains(expected));
+            let is_right = match expected {
+                Some(warning) => warnings.contains(warning),
+                None => warnings == "[]",
+            };
             ensure!(is_right, "{} warns {warnings}", hub.site.name);
         }
         Ok(())
     }
 
+    /// Restores the bridge from an old backup, and checks that it still withdraws events that it sent after that
+    /// backup.
     pub(super) fn restore(&mut self) -> Result<()> {
         let owner = self.west.hub(MEMBER);
         let bridge = self.west.hub(BRIDGE);
         let backup = self.directory.join("backup");
         bridge.backup(&backup)?;
+
+        // The backup has no record that these events crossed.
         let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
         let (relabelled, event) = fixture::small("relabelled");
         self.publish_all(owner, std::slice::from_ref(&event))?;
         let unchanged = self.cross(MEMBER, "unchanged")?;
         self.converge()?;
 
+        // While the bridge is down, the owner withdraws some, and raises one above the bridge's TLP ceiling.
         self.west.network.wait_until_equal()?;
         self.west.network.stop(BRIDGE)?;
-        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| withdraw(owner, uuid, class, "exercise"))?;
+        for (uuid, class) in uuids.iter().zip(CLASSES) {
+            withdraw(owner, uuid, class, "exercise")?;
+        }
         let mut stricter: Value = serde_json::from_str(&event.to_string().replace("tlp:green", "tlp:amber"))?;
         stricter["Event"]["timestamp"] = json!("1790000001");
         owner.publish(&self.write(&[stricter])?, &["--lane", "urgent", "--to", "LU,EE"])?;
+
         disk::remove(&bridge.site.data())?;
         bridge.text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
         bridge.recover()?;
         self.west.network.restart(BRIDGE)?;
         self.west.network.wait_until_connected()?;
 
-        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| self.is_withdrawn_as(uuid, class))?;
+        for (uuid, class) in uuids.iter().zip(CLASSES) {
+            self.is_withdrawn_as(uuid, class)?;
+        }
         self.is_withdrawn_as(&relabelled, "source-protection")?;
         ensure!(self.north.hub(MEMBER).show(&unchanged)?.is_some(), "the far hub has lost an unchanged event");
         ensure!(consortium::outgoing(bridge, "north")?["restored"].is_u64(), "the status does not show the restore");
         Ok(())
     }
 
+    /// Erases a mailbox at the bridge, and checks that later events with it cross without it.
     pub(super) fn erasure(&mut self) -> Result<()> {
         const MAILBOX: &str = "kim.sample@post.example";
         let owner = self.west.hub(MEMBER);
+
         // The first event waits at the bridge, so no file at all may have the value.
         self.stop_releases()?;
         let first = self.publish_all(owner, &[with_mailboxes("erased", &[MAILBOX])])?;
         self.west.arrives(BRIDGE, &first[0])?;
         self.west.hub(BRIDGE).text(&["subject", "erase", MAILBOX, "--yes"])?;
         self.start_releases()?;
+
         let events = Vec::from_iter((0..100).map(|n| with_mailboxes(&format!("erased {n}"), &[MAILBOX])));
         events.chunks(20).try_for_each(|events| self.publish_all(owner, events).map(drop))?;
+
         let domains =
             Vec::from_iter(events.iter().filter_map(|event| event["Event"]["Attribute"][0]["value"].as_str()));
         let files = eventually("the rest of each event in a file", DEADLINE, || {
@@ -113,6 +138,7 @@ impl BridgedScenario<'_> {
             Ok(domains.iter().all(|domain| files.contains(domain)).then_some(files))
         })?;
         ensure!(!files.contains(MAILBOX), "a transfer file has the erased value");
+
         self.converge()?;
         ensure!(self.north.hub(MEMBER).search(MAILBOX)? == 0, "the far hub has the erased value");
         Ok(())

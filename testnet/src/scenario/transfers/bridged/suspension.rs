@@ -12,12 +12,16 @@ use crate::withdrawal::withdraw;
 use crate::{fixture, process};
 
 impl BridgedScenario<'_> {
+    /// Checks that a bridge that an officer has suspended sends withdrawals but no events, until it is reinstated.
     pub(super) fn suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
         let earlier = self.cross(BRIDGE, "before the suspension")?;
+
+        // Stopping releases keeps this event at the bridge until the suspension is in force.
         self.stop_releases()?;
         let waiting = self.publish(self.west.hub(MEMBER), "waiting at the bridge")?;
         self.west.arrives(BRIDGE, &waiting)?;
+
         let statement = suspend_bridge(&self.west, self.directory)?;
         self.west.network.hubs().try_for_each(|hub| hub.import_roster(&statement))?;
         self.start_releases()?;
@@ -30,6 +34,7 @@ impl BridgedScenario<'_> {
         for uuid in [&waiting, &own] {
             ensure!(self.north.hub(BRIDGE).show(uuid)?.is_none(), "{uuid} has crossed during the suspension");
         }
+
         let lifted = lift(&self.west, &statement)?;
         self.west.network.hubs().try_for_each(|hub| hub.import_roster(&lifted))?;
         [waiting, own].iter().try_for_each(|uuid| self.north.arrives(MEMBER, uuid).map(drop))
@@ -39,14 +44,17 @@ impl BridgedScenario<'_> {
         let bridge = self.west.hub(BRIDGE);
         let earlier = self.cross(BRIDGE, "before the vote")?;
         self.west.change_roster(&["--suspend=LU".to_owned()])?;
+
         let file = self.write(&[fixture::small("refused").1])?;
         let refusal = process::output(bridge.command(&["publish", "--lane", "urgent"]).arg(file))?;
         let message = String::from_utf8_lossy(&refusal.stderr);
         ensure!(!refusal.status.success() && message.contains("this hub is suspended"), "unexpected output: {message}");
         shows_suspension(&mut self.north, |hub| consortium::incoming(hub, "west"))?;
         shows_suspension(&mut self.north, |hub| consortium::outgoing(hub, "west"))?;
+
         withdraw(bridge, &earlier, "error", "exercise")?;
         self.north.drops(&earlier)?;
+
         self.west.change_roster(&["--reinstate=LU".to_owned()])?;
         self.cross(BRIDGE, "after the vote").map(drop)
     }
@@ -60,6 +68,7 @@ impl BridgedScenario<'_> {
         import(&self.north.roster())?;
         import(&statement)?;
         shows_suspension(&mut self.west, |hub| consortium::outgoing(hub, "north"))?;
+
         let outgoing = self.publish(bridge, "for a suspended hub")?;
         let incoming = self.publish(self.north.hub(BRIDGE), "from a suspended hub")?;
         self.west.network.wait(BRIDGE, "a waiting file", DEADLINE, |hub| {
@@ -67,6 +76,7 @@ impl BridgedScenario<'_> {
         })?;
         ensure!(bridge.show(&incoming)?.is_none(), "an event of the suspended hub was imported");
         ensure!(self.north.hub(BRIDGE).show(&outgoing)?.is_none(), "the suspended hub was sent an event");
+
         import(&lift(&self.north, &statement)?)?;
         self.west.arrives(NEAR, &incoming)?;
         self.north.arrives(MEMBER, &outgoing).map(drop)
@@ -79,6 +89,7 @@ impl BridgedScenario<'_> {
         let waiting = self.publish(self.west.hub(NEAR), "waiting for its origin")?;
         self.west.network.wait_until_equal()?;
         self.west.arrives(BRIDGE, &waiting)?;
+
         self.west.change_roster(&["--suspend=EE".to_owned()])?;
         self.start_releases()?;
         bridge.text(&["transfer", "resend", "north", "--from", "1"])?;
@@ -88,6 +99,7 @@ impl BridgedScenario<'_> {
             Ok((sent["resending_from"].is_null() && is_imported).then_some(()))
         })?;
         ensure!(self.north.hub(BRIDGE).show(&crossed)?.is_some(), "the resend has withdrawn an event");
+
         self.west.change_roster(&["--reinstate=EE".to_owned()])?;
         self.north.arrives(MEMBER, &waiting).map(drop)
     }

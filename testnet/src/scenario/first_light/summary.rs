@@ -1,0 +1,61 @@
+//! The table of measurements with which the demo ends.
+
+use std::time::Duration;
+
+use crate::story::StepReporter;
+
+/// Measurements for the final summary.
+#[derive(Debug, Default)]
+pub(super) struct DemoSummary {
+    pub(super) units: usize,
+    pub(super) released: Vec<(String, usize, usize)>,
+    pub(super) publish_time: Duration,
+    pub(super) delivery_time: Duration,
+    pub(super) catch_up_time: Duration,
+    pub(super) acknowledged: usize,
+    pub(super) unanswered: usize,
+    pub(super) restart_time: Duration,
+    pub(super) leaves: u64,
+    pub(super) objects: u64,
+    pub(super) sign_ms: Option<f64>,
+    pub(super) verdict: String,
+    pub(super) flipped_verdict: String,
+}
+
+impl DemoSummary {
+    /// Prints the demo's measurements as a table.
+    pub(super) fn print(&self, story: &StepReporter) {
+        let mut per_hub = Vec::new();
+        for (name, released, held) in &self.released {
+            per_hub.push(format!("{name} {released} (held back {held})"));
+        }
+
+        let seconds = |duration: Duration| format!("{:.1} s", duration.as_secs_f64());
+        let publish_time = format!("{:.0} ms", self.publish_time.as_secs_f64() * 1_000.0);
+        let delivery_time = seconds(self.delivery_time);
+        let speed =
+            format!("published and signed in {publish_time}, received by both other hubs after {delivery_time}");
+        let crash = format!(
+            "{} acknowledged and all kept, {} unacknowledged; restarted in {}",
+            self.acknowledged,
+            self.unanswered,
+            seconds(self.restart_time)
+        );
+        let signing = match self.sign_ms {
+            Some(ms) => format!("about {:.0} ms per checkpoint, for both signatures", ms.max(1.0)),
+            None => "not measured".to_owned(),
+        };
+
+        let rows = [
+            ("released", format!("of {} units: {}", self.units, per_hub.join(", "))),
+            ("speed", speed),
+            ("away", format!("Luxembourg caught up in {}", seconds(self.catch_up_time))),
+            ("crash", crash),
+            ("signing", signing),
+            ("logs", format!("{} entries in three logs, {} objects", self.leaves, self.objects)),
+            ("audit", format!("{} as exported, {} with one bit flipped", self.verdict, self.flipped_verdict)),
+            ("total", format!("{:.0} s; nothing is left running", story.seconds())),
+        ];
+        story.table(&rows.map(|(label, text)| vec![label.to_owned(), text]));
+    }
+}
