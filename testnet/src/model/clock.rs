@@ -69,6 +69,7 @@ impl Drop for TestClock {
     }
 }
 
+/// Skips the clock one tick ahead whenever all processes are idle, and tells the listeners, until `stop` is set.
 fn tick_while_idle(
     clock: &ShiftedClock,
     new_listeners: &mpsc::Receiver<mpsc::Sender<()>>,
@@ -80,6 +81,7 @@ fn tick_while_idle(
         std::thread::sleep(BUSY_PAUSE);
         let Some(processes) = detector.idle_descendants() else { continue };
 
+        // The signal interrupts each process's sleep, so that it sees the new time.
         clock.skip(TICK)?;
         for process in processes.into_iter().filter_map(|id| Pid::from_raw(id.cast_signed())) {
             // It may have ended meanwhile.

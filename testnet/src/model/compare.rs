@@ -34,6 +34,7 @@ pub(super) struct Fault {
     pub(super) detail: String,
 }
 
+/// Reads `outputs` as each account at the active hubs, and returns every difference from the model.
 pub(super) fn outputs(
     hubs: &Hubs<'_>,
     model: &Model,
@@ -88,9 +89,9 @@ pub(super) fn receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uui
         for member in [Member::Lu, Member::Ee].iter().filter(|member| state.holders.contains(member)) {
             let mut receipts = withdrawal.into_iter().flat_map(|withdrawal| items(&withdrawal["hubs"]));
             let receipt = receipts.find(|receipt| receipt["country"] == word(member));
-            let said = receipt.and_then(|receipt| receipt["state"].as_str()).unwrap_or("missing");
-            if !COMPLIANT.contains(&said) {
-                let detail = format!("the receipt of {} is {said}", word(member));
+            let receipt_state = receipt.and_then(|receipt| receipt["state"].as_str()).unwrap_or("missing");
+            if !COMPLIANT.contains(&receipt_state) {
+                let detail = format!("the receipt of {} is {receipt_state}", word(member));
                 faults.push(Fault { object, kind: FaultKind::Receipt, detail });
             }
         }

@@ -19,6 +19,7 @@ forbid (principal, action == Action::"admit", resource) when { resource.tlp != "
 /// How long hubs take to close a time slot, and to back up its openings.
 const SLOT_END: Duration = Duration::from_secs(30);
 
+/// Begins a disturbance at the real hubs. A restore begins with its backup, and loses the disk only in [`end`].
 pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
     let member = disturbance.member();
@@ -48,6 +49,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
     }
 }
 
+/// Ends a disturbance as an operator would, and waits until the hubs are connected again.
 pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
     let member = disturbance.member();
@@ -55,29 +57,22 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     match disturbance {
         StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.restart(member as usize)?,
         RestoreOrigin | RestoreRecipient => {
+            // At the end of a time slot, the hub backs up its private openings at its peers.
             end_slot(hubs)?;
             restore(hubs, member)?;
         }
         RestoreOriginEarly => restore(hubs, member)?,
         EmergencyStop => drop(hubs.command(member, "release start --reason exercise")?),
-        Review | Refusal | Rejection => {
-            let decision = if disturbance == Rejection { "drop" } else { "release" };
-            hubs.command(member, "policy rollback --reason exercise")?;
-            for case in items(&hubs.control_get(member, "/v1/review")?["cases"]) {
-                let order = json!({ "order": decision, "id": case["id"], "reason": "exercise" });
-                hubs.control_post(member, "/v1/review", order)?;
-            }
-        }
+        Review | Refusal => lift_policy(hubs, member, "release")?,
+        Rejection => lift_policy(hubs, member, "drop")?,
         BlockOrigin => drop(hubs.command(Member::Lu, "peer unblock AT --reason exercise")?),
         BlockRecipient => drop(hubs.command(Member::At, "peer unblock LU --reason exercise")?),
-        SuspendOrigin | SuspendRecipient => {
-            let files = ["suspension", "reinstatement"].map(|name| hubs.hub(member).site.directory.join(name));
-            hubs.officers.reinstate(0, &files[0], &files[1])?;
-            import_everywhere(hubs, &files[1])?;
-            files.iter().try_for_each(std::fs::remove_file)?;
-        }
+        SuspendOrigin | SuspendRecipient => reinstate(hubs, member)?,
+
+        // These were complete when they began.
         RotateOrigin | RotateRecipient | LateMember | DaysPass => {}
     }
+
     hubs.network.wait_until_connected()
 }
 
@@ -88,8 +83,30 @@ fn end_slot(hubs: &Hubs<'_>) -> Result<()> {
 }
 
 fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
-    let order = json!({ "name": "national", "policies": rules, "reason": "exercise" });
-    hubs.control_post(Member::Lu, "/v1/policy", order).map(drop)
+    let request = json!({ "name": "national", "policies": rules, "reason": "exercise" });
+    hubs.control_post(Member::Lu, "/v1/policy", request).map(drop)
+}
+
+/// Rolls back the national policy, and applies `decision` to every case in the review queue.
+fn lift_policy(hubs: &Hubs<'_>, member: Member, decision: &str) -> Result<()> {
+    hubs.command(member, "policy rollback --reason exercise")?;
+    for case in items(&hubs.control_get(member, "/v1/review")?["cases"]) {
+        let request = json!({ "order": decision, "id": case["id"], "reason": "exercise" });
+        hubs.control_post(member, "/v1/review", request)?;
+    }
+    Ok(())
+}
+
+fn reinstate(hubs: &Hubs<'_>, member: Member) -> Result<()> {
+    let directory = &hubs.hub(member).site.directory;
+    let suspension = directory.join("suspension");
+    let reinstatement = directory.join("reinstatement");
+    hubs.officers.reinstate(0, &suspension, &reinstatement)?;
+    import_everywhere(hubs, &reinstatement)?;
+
+    // A later suspension uses the same names.
+    std::fs::remove_file(suspension)?;
+    Ok(std::fs::remove_file(reinstatement)?)
 }
 
 fn import_everywhere(hubs: &Hubs<'_>, file: &Path) -> Result<()> {
@@ -132,7 +149,7 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     hubs.start(member)
 }
 
-/// "The disk is lost" in the recovery guide.
+/// Destroys a hub's data, and brings it back by the steps of "The disk is lost" in the recovery guide.
 fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
     hubs.network.kill(member as usize)?;
@@ -144,6 +161,7 @@ fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
     run(restore.arg(hub.site.directory.join("backup")), &[0])?;
 
+    // Each key rotation has left a supplement to the recovery key.
     let mut recover = hub.command(&["recover", "--recovery-key"]);
     recover.arg(hub.site.directory.join("recovery.key"));
     for version in 0..=hubs.officers.version {

@@ -58,27 +58,25 @@ fn padding(object: Object) -> impl Iterator<Item = (String, String)> {
     (0..count).map(move |n| (format!("padding-{}-{n}.example", object.number), "p".repeat(PADDING_CHARACTERS) + "!"))
 }
 
+/// Writes a version as a MISP event, with its values as attributes or inside MISP objects, as the object's format
+/// says.
 fn misp_event(object: Object, version: &Version) -> Result<Value> {
-    let tlp_tag = |label: Label| json!({ "name": format!("tlp:{}", word(&label)) });
     let mut attributes = Vec::new();
     let mut objects = Vec::new();
+    for (marker, indicator) in &version.values {
+        let (mut element, siblings) = if object.format == Format::MispObjects {
+            (build_misp_object(*marker, indicator.modified), &mut objects)
+        } else {
+            (misp_attribute(&marker.domain(), indicator.modified), &mut attributes)
+        };
 
-    for (marker, Indicator { label, modified }) in &version.values {
-        let mut element = misp_attribute(&marker.domain(), *modified);
-        let mut siblings = &mut attributes;
-        if object.format == Format::MispObjects {
-            element["object_relation"] = json!("domain");
-            element = json!({
-                "uuid": uuid_of(&format!("object {marker}")), "name": "domain-ip", "meta-category": "network",
-                "timestamp": modified.to_string(), "Attribute": [element],
-            });
-            siblings = &mut objects;
-        }
-        if *label > version.label {
-            element["Tag"] = json!([tlp_tag(*label)]);
+        // Without a tag of its own, an element has the event's label.
+        if indicator.label > version.label {
+            element["Tag"] = json!([build_tlp_tag(indicator.label)]);
         }
         siblings.push(element);
     }
+
     for (domain, comment) in padding(object) {
         let mut attribute = misp_attribute(&domain, CREATED);
         attribute["comment"] = json!(comment);
@@ -94,12 +92,25 @@ fn misp_event(object: Object, version: &Version) -> Result<Value> {
         }
     }
 
-    let mut tags = vec![tlp_tag(version.label)];
+    let mut tags = vec![build_tlp_tag(version.label)];
     tags.extend(handling_tags(version)?.iter().map(|name| json!({ "name": name })));
     Ok(json!({ "Event": {
         "uuid": uuid_of(&title(object)), "info": title(object), "timestamp": version.time.to_string(),
         "distribution": "3", "published": true, "Tag": tags, "Attribute": attributes, "Object": objects,
     }}))
+}
+
+fn build_tlp_tag(label: Label) -> Value {
+    json!({ "name": format!("tlp:{}", word(&label)) })
+}
+
+fn build_misp_object(marker: Marker, modified: i64) -> Value {
+    let mut attribute = misp_attribute(&marker.domain(), modified);
+    attribute["object_relation"] = json!("domain");
+    json!({
+        "uuid": uuid_of(&format!("object {marker}")), "name": "domain-ip", "meta-category": "network",
+        "timestamp": modified.to_string(), "Attribute": [attribute],
+    })
 }
 
 fn misp_attribute(value: &str, modified: i64) -> Value {

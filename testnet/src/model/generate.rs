@@ -47,13 +47,17 @@ impl Generator {
         Ok(strategy.new_tree(&mut self.runner).map_err(|reason| anyhow!("{reason}"))?.current())
     }
 
-    /// Each change and each restriction in each order around a disturbance, with one object for each triple.
+    /// Places each change and each restriction in each order around a disturbance, with one object for each such
+    /// triple.
+    ///
+    /// Returns a random `percent` of the triples, merged into at most two sequences.
     pub(super) fn triples(&mut self, disturbance: Disturbance, percent: usize) -> Result<Vec<Vec<Step>>> {
         use Phase::{After, Before, During};
         // The disturbance comes last, second or first. If it lasts, it covers the actions next to it.
-        let placements = match disturbance.lasts() {
-            true => [[Before, During], [During, After], [During, During]],
-            false => [[Before, Before], [Before, After], [After, After]],
+        let placements = if disturbance.lasts() {
+            [[Before, During], [During, After], [During, During]]
+        } else {
+            [[Before, Before], [Before, After], [After, After]]
         };
 
         let mut triples = Vec::new();
@@ -71,10 +75,10 @@ impl Generator {
         triples.truncate((triples.len() * percent).div_ceil(100));
 
         // Erasures are cheaper in a consortium with few objects.
-        let is_apart = |triple: &Vec<PlacedAction>| {
+        let needs_own_consortium = |triple: &Vec<PlacedAction>| {
             percent > ONE_CONSORTIUM_PERCENT && triple.iter().any(|(.., action)| action.is_erasure())
         };
-        let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(is_apart);
+        let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(needs_own_consortium);
         let parts = [others, erasures].into_iter().filter(|part| !part.is_empty());
         Ok(parts.map(|part| around(disturbance, &part.concat())).collect())
     }
@@ -102,7 +106,8 @@ impl Generator {
         Ok(None)
     }
 
-    /// Random actions on many objects, through several random disturbances.
+    /// Generates random actions on many objects, through several random disturbances. `wanted_steps` sets the
+    /// number of objects.
     pub(super) fn random(&mut self, disturbances: &[Disturbance], wanted_steps: usize) -> Result<Vec<Step>> {
         let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
         let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
@@ -112,6 +117,7 @@ impl Generator {
             objects.push(self.draw(any_object(number).prop_filter("impossible", can_be_published))?);
         }
 
+        // The model runs along, so that only possible actions are drawn.
         let mut model = Model::default();
         let mut steps = Vec::new();
         for _ in 0..RANDOM_DISTURBANCES {
@@ -127,6 +133,7 @@ impl Generator {
             model.end();
             steps.push(Step::End);
         }
+
         steps.extend(self.phase(&objects, &mut model)?);
         Ok(possible_steps(&steps))
     }

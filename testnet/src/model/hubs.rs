@@ -77,6 +77,8 @@ impl<'a> Hubs<'a> {
                 Account::Constituent => "--kind constituent",
                 Account::Auditor => "--kind auditor",
             };
+
+            // The person and the system belong to the hub's organisation; every other account has its own.
             let name = if *account == Account::Person { DUTY_OFFICER.to_owned() } else { word(account) };
             let organisation = if *account <= Account::System { "National CERT" } else { &name };
             self.clients.insert((member, *account), Client::of_organisation(&hub, organisation, &name, options)?);

@@ -29,9 +29,9 @@ impl IdleDetector {
             return None;
         }
 
-        let own = std::process::id();
+        let own_process = std::process::id();
         let mut descendants = Vec::new();
-        let mut pending = vec![own];
+        let mut pending = vec![own_process];
         while let Some(process) = pending.pop() {
             // A process that has just ended wakes its parent, so an error counts as busy.
             for (position, thread) in std::fs::read_dir(format!("/proc/{process}/task")).ok()?.enumerate() {
@@ -42,7 +42,7 @@ impl IdleDetector {
                 }
 
                 // Among the descendants, only PostgreSQL starts processes, and it has one thread.
-                if process == own || position == 0 {
+                if process == own_process || position == 0 {
                     let children = children_of(&thread)?;
                     descendants.extend(&children);
                     pending.extend(children);

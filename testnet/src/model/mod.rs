@@ -69,11 +69,12 @@ struct Sequence {
     steps: Vec<Step>,
 }
 
+/// Runs the sequences that `options` selects, each on new hubs, and fails if the hubs differ from the model.
 pub(crate) fn run(directory: &Path, options: &ModelOptions) -> Result<()> {
     let sequences = generate_sequences(options)?;
     std::fs::create_dir(directory).with_context(|| format!("cannot create `{}`", directory.display()))?;
 
-    let server = options.postgres.then(|| Server::start(&directory.join("postgres"))).transpose()?;
+    let server = if options.postgres { Some(Server::start(&directory.join("postgres"))?) } else { None };
     let programs = Programs::with_keys_in_files()?;
     let recipient = Programs::in_directory(options.recipient.as_deref().unwrap_or(programs.directory()))?;
     let platform = Platform { programs, recipient, postgres: server.as_ref().map(Server::address) };
@@ -115,6 +116,7 @@ impl Sequence {
     }
 }
 
+/// Collects the replayed sequences, the triples and the random sequences that `options` asks for.
 fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
     let mut sequences = Vec::new();
     for file in &options.replay {
@@ -126,21 +128,24 @@ fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
         for disturbance in disturbances {
             let name = word(disturbance);
             let parts = Generator::new(options.seed, &name).triples(*disturbance, percent.into())?;
-            sequences.extend((1..).zip(parts).map(|(part, steps)| Sequence { name: format!("{name}-{part}"), steps }));
+            for (part, steps) in (1..).zip(parts) {
+                sequences.push(Sequence { name: format!("{name}-{part}"), steps });
+            }
         }
     }
 
-    let mut missing = options.random.unwrap_or_default();
+    let mut missing_steps = options.random.unwrap_or_default();
     for part in 1.. {
-        if missing == 0 {
+        if missing_steps == 0 {
             break;
         }
         let name = format!("random-{part}");
-        let steps = Generator::new(options.seed, &name).random(disturbances, missing)?;
-        missing = missing.saturating_sub(steps.len());
+        let steps = Generator::new(options.seed, &name).random(disturbances, missing_steps)?;
+        missing_steps = missing_steps.saturating_sub(steps.len());
         sequences.push(Sequence { name, steps });
     }
 
+    // A misspelt name must fail, or the test would pass without running anything.
     for name in &options.sequence {
         ensure!(sequences.iter().any(|sequence| sequence.name == *name), "these options give no sequence `{name}`");
     }

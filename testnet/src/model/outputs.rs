@@ -97,30 +97,18 @@ impl View {
         })
     }
 
-    /// The markers that it shows.
+    /// Reads the whole output from the hub as this account, and returns the markers that appear in it.
     pub(super) fn read(self, hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<BTreeSet<Marker>> {
-        let markers_of = |wanted: Content| {
-            let markers = model.objects.values().flat_map(|state| state.markers());
-            markers.filter(move |(_, content)| *content == wanted).map(|(marker, _)| marker)
-        };
         let client = &hubs.client(self.member, self.account)?;
         let get = |target: &str| self.request(hubs, client, target, None);
         let post = |target: &str, body: Value| self.request(hubs, client, target, Some(body));
 
         let text = match self.output {
-            Output::Search | Output::Lookup => self.look_up(hubs, client, markers_of(Content::Value))?,
+            Output::Search | Output::Lookup => self.look_up(hubs, client, list_markers(model, Content::Value))?,
             Output::BlockList => get("feeds/blocklist/text?type=domain")?,
             Output::Rpz => get("feeds/blocklist/rpz")?,
-            Output::Notes => {
-                let with_notes = BTreeSet::from_iter(markers_of(Content::Note).map(|marker| marker.object));
-                let objects = with_notes.iter().filter_map(|number| uuids.get(number)?.object.as_ref());
-                objects.map(|uuid| get(&format!("notes/{uuid}"))).collect::<Result<_>>()?
-            }
-            Output::Cases => {
-                let list = get("cases?limit=500")?;
-                let cases = uuids.values().filter_map(|uuids| uuids.case.as_ref()).filter(|uuid| list.contains(*uuid));
-                cases.map(|uuid| get(&format!("cases/{uuid}"))).collect::<Result<String>>()? + &list
-            }
+            Output::Notes => self.read_notes(hubs, client, model, uuids)?,
+            Output::Cases => self.read_cases(hubs, client, uuids)?,
             Output::ReportDraft => {
                 let account =
                     if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { word(&self.account) };
@@ -132,14 +120,43 @@ impl View {
                 "attributes/restSearch",
                 json!({ "returnFormat": "csv", "type": "domain", "tags": ["!tlp:amber"] }),
             )?,
-            Output::MispFeed => {
-                let manifest: BTreeMap<String, Value> = serde_json::from_str(&get("feed/manifest.json")?)?;
-                manifest.keys().map(|uuid| get(&format!("feed/{uuid}.json"))).collect::<Result<_>>()?
-            }
+            Output::MispFeed => self.read_misp_feed(hubs, client)?,
             Output::Taxii => self.read_taxii(hubs, client)?,
             Output::Intelmq => get("intelmq/events?limit=10000")?,
         };
+
+        // Markers are unique words, so no format has to be parsed.
         Ok(Marker::find_all(&text))
+    }
+
+    fn read_notes(
+        self,
+        hubs: &Hubs<'_>,
+        client: &Client,
+        model: &Model,
+        uuids: &BTreeMap<u32, Uuids>,
+    ) -> Result<String> {
+        let with_notes = BTreeSet::from_iter(list_markers(model, Content::Note).map(|marker| marker.object));
+        let objects = with_notes.iter().filter_map(|number| uuids.get(number)?.object.as_ref());
+        objects.map(|uuid| self.request(hubs, client, &format!("notes/{uuid}"), None)).collect()
+    }
+
+    fn read_cases(self, hubs: &Hubs<'_>, client: &Client, uuids: &BTreeMap<u32, Uuids>) -> Result<String> {
+        let list = self.request(hubs, client, "cases?limit=500", None)?;
+
+        let mut cases = String::new();
+        for uuid in uuids.values().filter_map(|uuids| uuids.case.as_ref()) {
+            if list.contains(uuid) {
+                cases += &self.request(hubs, client, &format!("cases/{uuid}"), None)?;
+            }
+        }
+        Ok(cases + &list)
+    }
+
+    fn read_misp_feed(self, hubs: &Hubs<'_>, client: &Client) -> Result<String> {
+        let manifest = self.request(hubs, client, "feed/manifest.json", None)?;
+        let events: BTreeMap<String, Value> = serde_json::from_str(&manifest)?;
+        events.keys().map(|uuid| self.request(hubs, client, &format!("feed/{uuid}.json"), None)).collect()
     }
 
     /// The values that the hub calls known.
@@ -200,4 +217,9 @@ impl View {
             Ok(if is_hidden { "{}".to_owned() } else { text })
         })
     }
+}
+
+fn list_markers(model: &Model, wanted: Content) -> impl Iterator<Item = Marker> {
+    let markers = model.objects.values().flat_map(|state| state.markers());
+    markers.filter(move |(_, content)| *content == wanted).map(|(marker, _)| marker)
 }

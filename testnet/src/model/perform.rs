@@ -24,17 +24,23 @@ pub(super) struct Performer<'a> {
 }
 
 impl Performer<'_> {
+    /// Carries out one operation of the model at the real hubs, and remembers the UUIDs that they assign.
     pub(super) fn perform(&mut self, operation: &Operation) -> Result<()> {
         let partner = self.object.partner;
+
         match operation {
             Operation::Publish(version) => self.uuids.object = Some(self.publish(version)?),
+
+            // The hub may refuse a stale file. The later comparison shows whether it changed anything.
             Operation::PublishStale(version) => drop(self.publish(version)),
             Operation::Correct(version) => self.correct(version)?,
+
             Operation::Share(values) => {
                 let options = format!("feed=shared-{}&label=green&pap=green", self.object.number);
                 let list = String::from_iter(values.iter().map(|marker| marker.domain() + "\n"));
                 self.hubs.publish(self.object.bystander(), &options, list)?;
             }
+
             Operation::Note(text) => {
                 self.hubs.control_post(partner, "/v1/notes", json!({ "about": self.uuid()?, "text": text }))?;
             }
@@ -50,6 +56,7 @@ impl Performer<'_> {
                 let entry = json!({ "about": self.uuids.case, "object": self.uuid()?, "text": text });
                 self.hubs.control_post(partner, "/v1/notes", entry)?;
             }
+
             Operation::FalsePositive(marker) => self.report_false_positive(*marker)?,
             Operation::Withdraw { class } => self.withdraw(class)?,
             Operation::Erase(member, marker) => {
@@ -69,7 +76,8 @@ impl Performer<'_> {
         Ok(serde_json::from_slice(&self.hubs.runtime.block_on(request)?)?)
     }
 
-    /// Returns the object's UUID.
+    /// Publishes a version at the origin, through the HTTPS API or as `cresset publish` does. Returns the object's
+    /// UUID.
     fn publish(&self, version: &Version) -> Result<String> {
         let Object { number, format, channel, .. } = self.object;
         let document = documents::render(self.object, version)?;
@@ -80,13 +88,15 @@ impl Performer<'_> {
             return text_at(&self.api_post(Member::At, &target, document)?, "/uuid");
         }
         if channel == Channel::Api {
-            let target =
-                self.uuids.object.as_ref().map_or("events/add".to_owned(), |uuid| format!("events/edit/{uuid}"));
+            let target = match &self.uuids.object {
+                Some(uuid) => format!("events/edit/{uuid}"),
+                None => "events/add".to_owned(),
+            };
             return text_at(&self.api_post(Member::At, &target, document)?, "/Event/uuid");
         }
 
-        let to = Vec::from_iter(version.to.iter().map(word)).join(",");
-        let mut options = format!("to={to}&only={}", version.only);
+        let recipients = Vec::from_iter(version.to.iter().map(word)).join(",");
+        let mut options = format!("to={recipients}&only={}", version.only);
         if format == Format::List {
             options += &format!("&feed=feed-{number}&{list_labels}");
         }
@@ -101,7 +111,8 @@ impl Performer<'_> {
         self.hubs.runtime.block_on(self.browser.context("nobody is signed in")?.submit(path, fields))
     }
 
-    /// Chooses Correct, changes the label or removes values, and releases the plan.
+    /// Makes a version in the web console: opens the editor, changes the label or removes values, and releases the
+    /// plan.
     fn correct(&self, version: &Version) -> Result<()> {
         let uuid = self.uuid()?;
         let (_, editor) = self.submit("/write", &[("correct", &uuid)])?;
@@ -123,6 +134,7 @@ impl Performer<'_> {
         }
         let (plan_path, _) = self.submit("/write", &fields)?;
 
+        // The release names the digest of the plan that was shown.
         let (_, plan) = self.submit(&plan_path, &[("open", "yes")])?;
         ensure!(plan.contains(r#"name="action" value="release""#), "the plan has no Release button");
         self.submit(&plan_path, &[("open", "yes"), ("action", "release"), ("digest", input_value(&plan, "digest")?)])?;
@@ -153,13 +165,13 @@ impl Performer<'_> {
 
     fn withdraw(&self, class: &str) -> Result<()> {
         let uuid = self.uuid()?;
-        let order = |key: &str| json!({ key: uuid, "class": class, "reason": REASON });
+        let request = |key: &str| json!({ key: uuid, "class": class, "reason": REASON });
         match self.object.channel {
             Channel::Api if self.object.format == Format::Misp => {
-                self.api_post(Member::At, "withdrawals", order("uuid")).map(drop)
+                self.api_post(Member::At, "withdrawals", request("uuid")).map(drop)
             }
             Channel::Api | Channel::Command => {
-                self.hubs.control_post(Member::At, "/v1/withdraw", order("object")).map(drop)
+                self.hubs.control_post(Member::At, "/v1/withdraw", request("object")).map(drop)
             }
             Channel::Console => {
                 self.submit("/withdrawals", &[("object", &uuid), ("class", class), ("reason", REASON)]).map(drop)

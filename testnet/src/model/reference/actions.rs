@@ -40,6 +40,7 @@ pub(in crate::model) enum Operation {
 }
 
 impl ObjectState {
+    /// Models the first publish of an object. Returns `None` if its channel cannot send its format or labels.
     pub(super) fn publish_first(object: Object, situation: &Situation) -> Option<(Self, Operation)> {
         let is_possible = match (object.channel, object.format) {
             (Channel::Api, Format::Misp | Format::List) => object.first_label == FirstLabel::Green,
@@ -49,32 +50,26 @@ impl ObjectState {
         };
         require(is_possible)?;
 
-        let label = match object.first_label {
-            FirstLabel::Green | FirstLabel::Mixed => Label::Green,
-            FirstLabel::Amber => Label::Amber,
-            FirstLabel::Red => Label::Red,
-        };
-        let to = match object.first_label {
-            FirstLabel::Green => BTreeSet::new(),
-            FirstLabel::Mixed => [object.partner].into(),
-            FirstLabel::Amber | FirstLabel::Red => [Member::Lu, Member::Ee].into(),
-        };
-        let mut version = Version {
-            time: situation.now,
-            label,
-            values: BTreeMap::new(),
-            dropped: BTreeMap::new(),
-            to,
-            only: false,
-            embargo_until: None,
-            destroy_by: None,
-        };
-        let mut state = Self {
+        let mut version = build_empty_version(object, situation.now);
+        let mut state = Self::new(object, &version);
+
+        for position in 0..FIRST_VALUES {
+            let is_stricter = object.first_label == FirstLabel::Mixed && position == 1;
+            let label = if is_stricter { Label::Amber } else { version.label };
+            state.add_value(&mut version, label);
+        }
+
+        let operation = state.publish(version, situation);
+        Some((state, operation))
+    }
+
+    fn new(object: Object, version: &Version) -> Self {
+        Self {
             object,
             markers: BTreeMap::new(),
             current: version.clone(),
             last_file: version.clone(),
-            sent: situation.now,
+            sent: version.time,
             is_withdrawn: false,
             holders: BTreeSet::new(),
             is_record_lost: false,
@@ -85,22 +80,19 @@ impl ObjectState {
             shared: Default::default(),
             erased: BTreeSet::new(),
             false_positives: BTreeMap::new(),
-        };
-
-        for position in 0..FIRST_VALUES {
-            let is_stricter = object.first_label == FirstLabel::Mixed && position == 1;
-            state.add_value(&mut version, if is_stricter { Label::Amber } else { label });
         }
-        let operation = state.publish(version, situation);
-        Some((state, operation))
     }
 
-    /// Leaves the state undefined if it returns `None`.
+    /// Applies an action to the object, and returns what to do at the real hubs.
+    ///
+    /// Returns `None` if the action is not possible now; the state is then undefined.
     pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
         require(!self.current.has_expired(situation.now))?;
         // MISP's API edits the stored event, and says so if a restore has lost some of it.
         let can_edit = !self.object.uses_misp_api() || self.holders.contains(&Member::At);
         require(can_edit || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share))?;
+
+        // All actions on one value take the first, so that they affect each other.
         let first = *self.current.values.keys().next()?;
 
         match action {
@@ -113,33 +105,19 @@ impl ObjectState {
                 self.edit(Label::Red, situation)
             }
             Action::Share => self.share(first, situation),
+
+            // The remaining actions need an object that is not withdrawn.
             _ if self.is_withdrawn => None,
             Action::AddRecipient => self.add_recipient(situation),
             Action::Note => self.write(Content::Note, Some(first), situation).map(Operation::Note),
             Action::Comment => self.write(Content::Comment, Some(first), situation).map(Operation::Comment),
             Action::CaseEntry => self.add_to_case(first, situation),
-            Action::FalsePositive => {
-                require(self.can_read(self.object.partner, first, Label::Amber, situation))?;
-                let label = self.current.values[&first].label;
-                self.false_positives.insert(first, FalsePositive::Reported { time: situation.now, label });
-                Some(Operation::FalsePositive(first))
-            }
+            Action::FalsePositive => self.report_false_positive(first, situation),
             Action::WithdrawError => self.withdraw("error"),
             Action::WithdrawPersonal => self.withdraw("personal-data"),
             Action::Erase => self.erase(first, situation),
-            Action::EraseAtRecipient => {
-                let member = self.object.bystander();
-                require(self.can_read(member, first, Label::Red, situation) && !self.shared.values.contains(&first))?;
-                self.erased.insert((member, first));
-                Some(Operation::Erase(member, first))
-            }
-            Action::EraseFromCase => {
-                let name = self.case_name?;
-                require(situation.hears_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
-                // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
-                self.release_texts(Content::CaseEntry);
-                Some(Operation::Erase(Member::At, name))
-            }
+            Action::EraseAtRecipient => self.erase_at_recipient(first, situation),
+            Action::EraseFromCase => self.erase_from_case(situation),
             Action::RaiseObject
             | Action::RaiseToRed
             | Action::RaiseValue
@@ -178,6 +156,7 @@ impl ObjectState {
             self.release_texts(Content::Comment);
         }
 
+        // LU is the recipient that is disturbed. The policy that it then adopts admits nothing above TLP:GREEN.
         let is_filtered = version.strictest_at(Member::Lu) > Some(Label::Green);
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
@@ -197,6 +176,7 @@ impl ObjectState {
             Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
             _ => Admission::Admitted,
         };
+
         self.current = version;
         self.sent = situation.now;
         self.is_withdrawn = false;
@@ -246,6 +226,8 @@ impl ObjectState {
         Some(self.publish(version, situation))
     }
 
+    /// Makes the stricter version that `action` asks for, or returns `None` if it is not possible. `first` is the
+    /// object's first value.
     fn restrict(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
         let Object { format, channel, partner, .. } = self.object;
         let is_misp = matches!(format, Format::Misp | Format::MispObjects);
@@ -273,12 +255,16 @@ impl ObjectState {
             }
             _ => return None,
         }
+
         // A system's account has no access to TLP:RED.
         require(channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
 
         if action != Action::RemoveValue {
             self.release_dependants();
         }
+
+        // The console's editor makes only these changes, and needs the origin's copy and its record of the
+        // recipients.
         let fits_editor = matches!(action, Action::RaiseObject | Action::RaiseToRed | Action::RemoveValue);
         if channel == Channel::Console && fits_editor && !self.is_record_lost && self.holders.contains(&Member::At) {
             self.deliver(version.clone(), situation);
@@ -317,6 +303,28 @@ impl ObjectState {
         self.erased.insert((Member::At, value));
         self.release_dependants();
         Some(Operation::Erase(Member::At, value))
+    }
+
+    fn erase_at_recipient(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
+        let member = self.object.bystander();
+        require(self.can_read(member, value, Label::Red, situation) && !self.shared.values.contains(&value))?;
+        self.erased.insert((member, value));
+        Some(Operation::Erase(member, value))
+    }
+
+    fn erase_from_case(&mut self, situation: &Situation) -> Option<Operation> {
+        let name = self.case_name?;
+        require(situation.hears_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
+        // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
+        self.release_texts(Content::CaseEntry);
+        Some(Operation::Erase(Member::At, name))
+    }
+
+    fn report_false_positive(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
+        require(self.can_read(self.object.partner, value, Label::Amber, situation))?;
+        let label = self.current.values[&value].label;
+        self.false_positives.insert(value, FalsePositive::Reported { time: situation.now, label });
+        Some(Operation::FalsePositive(value))
     }
 
     fn share(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
@@ -373,6 +381,26 @@ impl ObjectState {
         self.case_name = Some(name);
         let plain_text = self.write(Content::CaseEntry, None, situation)?;
         Some(Operation::CaseEntry { text, new_case: Some((name, plain_text)) })
+    }
+}
+
+/// The first version of an object with its label and recipients, but no values yet.
+fn build_empty_version(object: Object, time: i64) -> Version {
+    let (label, to) = match object.first_label {
+        FirstLabel::Green => (Label::Green, BTreeSet::new()),
+        FirstLabel::Mixed => (Label::Green, [object.partner].into()),
+        FirstLabel::Amber => (Label::Amber, [Member::Lu, Member::Ee].into()),
+        FirstLabel::Red => (Label::Red, [Member::Lu, Member::Ee].into()),
+    };
+    Version {
+        time,
+        label,
+        values: BTreeMap::new(),
+        dropped: BTreeMap::new(),
+        to,
+        only: false,
+        embargo_until: None,
+        destroy_by: None,
     }
 }
 

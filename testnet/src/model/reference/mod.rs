@@ -93,15 +93,18 @@ fn needs_release_by_origin(action: Action) -> bool {
     !matches!(action, WithdrawError | WithdrawPersonal | Share | Note | Comment | FalsePositive | EraseAtRecipient)
 }
 
-/// Shared objects come back from the other hubs. TLP:RED, unshared parts and drafts since the backup may be lost, but no restriction
-/// is (`docs/guides/recovery.md`).
-fn restore(state: &mut ObjectState, member: Member, backup: i64) {
+/// Stops requiring what `member` may lose when it is restored from a backup made at `backup_time`.
+///
+/// Shared objects come back from the other hubs. TLP:RED, unshared parts and drafts since the backup may be lost,
+/// but no restriction is (`docs/guides/recovery.md`).
+fn restore(state: &mut ObjectState, member: Member, backup_time: i64) {
     let version = &state.current;
     let strictest = version.strictest_at(member);
     let was_shared_whole = [Member::Lu, Member::Ee].iter().any(|other| version.strictest_at(*other) == strictest);
-    if state.sent > backup && (strictest == Some(Label::Red) || !was_shared_whole) {
+    if state.sent > backup_time && (strictest == Some(Label::Red) || !was_shared_whole) {
         state.holders.remove(&member);
         if member == Member::At {
+            // The late member gets its history from the origin.
             state.holders.remove(&Member::Pt);
         }
         for text in state.texts.values_mut() {
@@ -109,16 +112,18 @@ fn restore(state: &mut ObjectState, member: Member, backup: i64) {
         }
     }
 
+    // Only the partner writes draft comments and reports false positives.
     if member != state.object.partner {
         return;
     }
+
     for (marker, text) in &mut state.texts {
-        if text.written > backup && state.markers[marker].0 == Content::Comment {
+        if text.written > backup_time && state.markers[marker].0 == Content::Comment {
             text.holders.clear();
         }
     }
     for report in state.false_positives.values_mut() {
-        if matches!(*report, FalsePositive::Reported { time, .. } if time > backup) {
+        if matches!(*report, FalsePositive::Reported { time, .. } if time > backup_time) {
             *report = FalsePositive::Uncertain;
         }
     }

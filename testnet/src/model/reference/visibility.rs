@@ -20,15 +20,19 @@ impl Visibility {
 }
 
 impl ObjectState {
+    /// Decides whether `reader` must, may or must not see a marker of this object.
     pub(in crate::model) fn visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         if self.erased.contains(&(reader.member, marker)) {
             return Visibility::MustNot;
         }
 
-        let (content, made) = self.markers[&marker];
+        let (content, created_at) = self.markers[&marker];
+
+        // A hub that is cut off may be out of date, but must not have new values from an origin that it has
+        // blocked.
         if !situation.hears_origin(reader.member) {
             let is_from_blocked_hub = situation.disturbance == Some(Disturbance::BlockOrigin)
-                && made > situation.since
+                && created_at > situation.since
                 && content == Content::Value
                 && !self.shared.values.contains(&marker);
             return if is_from_blocked_hub { Visibility::MustNot } else { Visibility::May };
