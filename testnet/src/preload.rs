@@ -16,7 +16,7 @@ const SKIPPING_CLOCK: &str = include_str!("../shim/skipping_clock.c");
 const OFFSET_AT: u64 = 0;
 const SKIPPED_AT: u64 = 8;
 const CLOCK_FILE_BYTES: u64 = 16;
-const DAY_SECONDS: i64 = 86_400;
+const DAY_SECONDS: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 
 /// Builds a library from its source, in a directory.
 pub(crate) fn build(directory: &Path, name: &str, source: &str) -> Result<PathBuf> {

@@ -19,7 +19,7 @@ const PRODUCTS: [&str; 5] = ["Pump Controller", "VPN Gateway", "Signal Relay", "
 const FLAWS: [&str; 3] = ["Command injection", "Authentication bypass", "Unauthenticated file upload"];
 
 pub(super) const DAYS: u64 = 30;
-pub(super) const DAY_S: i64 = 86_400;
+pub(super) const DAY_S: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 
 /// An attack that several hubs observe, so that their values overlap.
 pub(super) struct Campaign {

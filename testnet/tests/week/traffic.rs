@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_policy::{Addressing, Lane, Layer, PolicyBundle};
-use cresset_protocol::ids::{ConsortiumId, Country, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
@@ -15,7 +15,6 @@ use crate::hub::Hub;
 /// When the week begins, in POSIX seconds.
 pub(crate) const MONDAY: u64 = 1_797_206_400;
 pub(crate) const COUNTRIES: [&str; 10] = ["AT", "BE", "CH", "CZ", "DE", "EE", "FI", "FR", "LU", "PL"];
-const DAY_S: u64 = 86_400;
 /// What each hub publishes a day.
 const OBJECTS: u64 = 4;
 const UNITS_MAX: usize = 12;
@@ -81,7 +80,7 @@ impl Week {
         let mut releases = 0;
         let mut policy_leaves = hubs.len();
         for day in 0..7 {
-            let morning = MONDAY + day * DAY_S;
+            let morning = MONDAY + day * SECONDS_PER_DAY;
             time.store(morning, Ordering::Relaxed);
             let concerned = match day {
                 // The officers sign another bundle, and every hub follows.
@@ -152,7 +151,8 @@ fn marking(dice: &mut WeekRng, of_container: bool) -> Marking {
     let handling = HandlingRules {
         pap: if dice.one_in(6) { Pap::Red } else { Pap::Amber },
         not_releasable_to: (!of_container && dice.one_in(5)).then_some(country).into_iter().collect(),
-        not_before: (!of_container && dice.one_in(9)).then(|| UnixSeconds(MONDAY + dice.below(7) as u64 * DAY_S)),
+        not_before: (!of_container && dice.one_in(9))
+            .then(|| UnixSeconds(MONDAY + dice.below(7) as u64 * SECONDS_PER_DAY)),
         ..HandlingRules::new(tlp)
     };
     Marking::stated(handling).unwrap()

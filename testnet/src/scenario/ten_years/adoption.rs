@@ -14,7 +14,7 @@ use crate::{audit, fixture};
 const RELEASE: &str = "2b8a072";
 const LUXEMBOURG: usize = 1;
 const PORTUGAL: usize = 3;
-const DAY_SECONDS: i64 = 86_400;
+const DAY_SECONDS: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 
 /// Unpacks the consortium of an old release from the directory `releases`, and takes it through key rotation, a new
 /// member, a new root and an audit.
