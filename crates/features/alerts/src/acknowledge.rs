@@ -18,10 +18,10 @@ use crate::views::AlertEntry;
 
 impl AlertService {
     /// Acknowledges another hub's alert. Idempotent.
-    pub async fn acknowledge(self: &Arc<Self>, by: &AlertAuthor, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
-        by.check_role()?;
-        let by = by.clone();
-        Ok(self.blocking(move |alerts| alerts.acknowledge_once(&by, &id)).await?)
+    pub async fn acknowledge(self: &Arc<Self>, author: &AlertAuthor, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
+        author.check_role()?;
+        let author = author.clone();
+        Ok(self.blocking(move |alerts| alerts.acknowledge_once(&author, &id)).await?)
     }
 
     /// Sends this hub's receipt for an alert. Returns `false` if none was due.
@@ -30,16 +30,18 @@ impl AlertService {
         let due = index.alerts.get(id).filter(|row| index.received(row, &self.hub.id()).is_none()).cloned();
         drop(index);
         let Some(row) = due else { return Ok(false) };
+
         let release = self.plan_reply(&row, MessageKind::Receipt)?;
         self.check_reaches(&release)?;
         self.release(&AlertAuthor::service(), release).map(|_| true)
     }
 
-    fn acknowledge_once(&self, by: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
+    fn acknowledge_once(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
         let _writing = self.writing.lock();
-        let reader = self.reader(by);
+        let reader = self.reader(author);
         let row = self.row(id)?.ok_or_else(no_alert)?;
         let entry = self.entry_of(&reader, &row)?.ok_or_else(no_alert)?;
+
         if entry.own {
             let error = ServiceError::usage("cannot acknowledge an alert that this hub sent");
             return Err(error.hint("`cresset alert show` lists the recipients that have acknowledged it"));
@@ -47,12 +49,14 @@ impl AlertService {
         if entry.acknowledged.is_some() {
             return Ok(entry);
         }
+
         let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
         // An alert imported from another consortium has no return path, so its acknowledgement is only recorded locally.
         if !self.is_published_here(&row.handle) {
             self.check_reaches(&release)?;
         }
-        self.release(by, release)?;
+
+        self.release(author, release)?;
         self.entry(&reader, id)?.ok_or_else(no_alert)
     }
 
@@ -73,15 +77,19 @@ impl AlertService {
             at: if kind == MessageKind::Receipt { row.handle.stored.0 } else { self.now() },
             about: Some(row.id().hyphenated()),
             about_version: Some(row.handle.object.version.0),
-            deadline: row.acknowledge_by.filter(|_| kind == MessageKind::Acknowledgement),
+            deadline: if kind == MessageKind::Acknowledgement { row.acknowledge_by } else { None },
             unit: None,
             text: String::new(),
         };
-        let sender = Some(row.handle.origin).filter(|_| !self.is_published_here(&row.handle));
-        let order = || urgent(MESSAGE_MEDIA_TYPE, only(sender));
+        let sender = if self.is_published_here(&row.handle) { None } else { Some(row.handle.origin) };
+        let parameters = urgent(MESSAGE_MEDIA_TYPE, only(sender));
+
         // Avoid the urgent flag: it is visible in the log, and would tell every member which hubs got an alert. A single object is
         // signed at once anyway. Set the flag only if a contribution tier would otherwise withhold the reply.
-        let quiet = self.plan(&message, None, PublishParameters { urgent: false, ..order() })?;
-        if quiet.recipients().next().is_some() { Ok(quiet) } else { self.plan(&message, None, order()) }
+        let routine = self.plan(&message, None, PublishParameters { urgent: false, ..parameters.clone() })?;
+        if routine.recipients().next().is_some() {
+            return Ok(routine);
+        }
+        self.plan(&message, None, parameters)
     }
 }

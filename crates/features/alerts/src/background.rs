@@ -23,18 +23,25 @@ impl AlertService {
     /// Notifies subscribers of changes. Never waits for the log, so a slow signature cannot delay a notification.
     async fn announce(self: &Arc<Self>) {
         let mut commits = self.access.commits();
-        let mut seen = None;
-        let mut deadline = None::<u64>;
+        let mut announced_generation = None;
+        let mut next_deadline = None::<u64>;
+
         loop {
-            let look = move |alerts: &Self| {
+            // Subscribers need to know if the index has changed, or if an alert may have become overdue.
+            let detect_change = move |alerts: &Self| -> Result<_, ServiceError> {
                 let index = alerts.refreshed()?;
                 let now = alerts.now();
-                let is_news = seen != Some(index.generation) || deadline.is_some_and(|deadline| deadline <= now);
-                Ok::<_, ServiceError>(is_news.then(|| (Some(index.generation), index.next_deadline(now))))
+                let deadline_passed = next_deadline.is_some_and(|deadline| deadline <= now);
+                if announced_generation == Some(index.generation) && !deadline_passed {
+                    return Ok(None);
+                }
+                Ok(Some((index.generation, index.next_deadline(now))))
             };
-            match self.blocking(look).await {
-                Ok(Some(state)) => {
-                    (seen, deadline) = state;
+
+            match self.blocking(detect_change).await {
+                Ok(Some((generation, deadline))) => {
+                    announced_generation = Some(generation);
+                    next_deadline = deadline;
                     self.changed.send_replace(());
                 }
                 Ok(None) => {}
@@ -43,6 +50,7 @@ impl AlertService {
                     sleep(ERROR_PAUSE).await;
                 }
             }
+
             // The channel cannot close: its sender, the catalog, lives as long as this service.
             let _ = timeout(TICK, commits.changed()).await;
         }
@@ -54,6 +62,7 @@ impl AlertService {
         loop {
             sleep(RECEIPT_PAUSE).await;
             let round = self.blocking(Self::catch_up).await;
+
             let was_failing = std::mem::replace(&mut is_failing, round.is_err());
             match round {
                 Ok(true) => {}
@@ -72,6 +81,7 @@ impl AlertService {
     pub(crate) fn catch_up(&self) -> Result<bool, ServiceError> {
         self.log_steps()?;
         self.follow_withdrawals()?;
+
         loop {
             let Some(id) = self.index.lock().unreceipted.pop_last() else { return Ok(false) };
             match self.send_receipt(&id) {

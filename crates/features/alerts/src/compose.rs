@@ -32,6 +32,8 @@ impl AlertFormParser {
         let severity = self.required("severity", severity).unwrap_or(Severity::Low);
         let tlp = self.label(&form.label);
         let default_kind = if form.sensor.is_some() { AlertKind::Sensor } else { AlertKind::Threat };
+
+        // An invalid field gets a stand-in value, so that parsing goes on and all errors are reported together.
         let alert = Alert {
             id: self.uuid("id", &form.id).unwrap_or_else(new_id).hyphenated(),
             version: 1,
@@ -51,29 +53,34 @@ impl AlertFormParser {
             warns_of: None,
             sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)),
         };
+
         self.add(alert.faults());
         alert
     }
 
-    pub(crate) fn update(&mut self, before: Alert, form: &UpdateForm) -> Alert {
-        let list = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
-        let severity = self.severity(&form.severity).unwrap_or(before.severity);
+    /// Builds the next version of an alert. Fields that the form leaves empty keep their values.
+    pub(crate) fn update(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
+        let new_or_old = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
+        let severity = self.severity(&form.severity).unwrap_or(previous.severity);
+
         // Raising the severity sets a new deadline, so recipients must acknowledge again.
-        let deadline = default_deadline(severity, self.now).filter(|_| severity > before.severity);
+        let deadline = if severity > previous.severity { default_deadline(severity, self.now) } else { None };
+
         let alert = Alert {
-            version: before.version.saturating_add(1),
-            kind: self.kind(&form.kind).unwrap_or(before.kind),
+            version: previous.version.saturating_add(1),
+            kind: self.kind(&form.kind).unwrap_or(previous.kind),
             severity,
-            title: stated(&form.title).map_or(before.title, str::to_owned),
-            description: stated(&form.description).map_or(before.description, str::to_owned),
+            title: stated(&form.title).map_or(previous.title, str::to_owned),
+            description: stated(&form.description).map_or(previous.description, str::to_owned),
             note: form.note.trim().to_owned(),
-            sectors: list(words(&form.sectors, str::to_lowercase), before.sectors),
-            countries: list(words(&form.countries, country_code), before.countries),
-            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(deadline.or(before.acknowledge_by)),
-            related: words(&[before.related, form.related.clone()].concat(), str::to_lowercase),
-            sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)).or(before.sensor),
-            ..before
+            sectors: new_or_old(words(&form.sectors, str::to_lowercase), previous.sectors),
+            countries: new_or_old(words(&form.countries, country_code), previous.countries),
+            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(deadline.or(previous.acknowledge_by)),
+            related: words(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
+            sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)).or(previous.sensor),
+            ..previous
         };
+
         self.add(alert.faults());
         alert
     }
@@ -174,10 +181,10 @@ pub(crate) fn stated(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
-/// Splits the entries of `list` at commas, normalises the words with `spell` and removes duplicates.
-pub(crate) fn words(list: &[String], spell: fn(&str) -> String) -> Vec<String> {
+/// Splits the entries of `list` at commas, normalises the words with `normalise` and removes duplicates.
+pub(crate) fn words(list: &[String], normalise: fn(&str) -> String) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
-    let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(stated).map(spell);
+    let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(stated).map(normalise);
     words.filter(|word| seen.insert(word.clone())).collect()
 }
 

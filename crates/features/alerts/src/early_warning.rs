@@ -40,79 +40,76 @@ impl AlertService {
     /// Drafts the early warning for an alert, with its recipients. Nothing is sent.
     pub async fn prepare_early_warning(
         self: &Arc<Self>,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         alert: ObjectUuid,
         form: EarlyWarningForm,
     ) -> Result<EarlyWarningDraft, AlertError> {
-        if !by.may_acknowledge() {
-            by.check_sends()?;
+        if !author.may_acknowledge() {
+            author.check_sends()?;
         }
-        let by = by.clone();
-        self.blocking(move |alerts| Ok(alerts.draft(&by, &alert, &form)?.0)).await
+        let author = author.clone();
+        self.blocking(move |alerts| Ok(alerts.draft(&author, &alert, &form)?.0)).await
     }
 
     /// Sends the early warning for an alert.
     pub async fn send_early_warning(
         self: &Arc<Self>,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         alert: ObjectUuid,
         form: EarlyWarningForm,
     ) -> Result<AlertSendResult, AlertError> {
-        by.check_sends()?;
-        by.check_role()?;
-        let by = by.clone();
+        author.check_sends()?;
+        author.check_role()?;
+        let author = author.clone();
         self.blocking(move |alerts| {
             let _writing = alerts.writing.lock();
-            let (draft, release) = alerts.draft(&by, &alert, &form)?;
+            let (draft, release) = alerts.draft(&author, &alert, &form)?;
             if let Some(obstacle) = draft.obstacle {
                 return Err(not_sent(obstacle).into());
             }
-            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_new(&by, release)? })
+            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_new(&author, release)? })
         })
         .await
     }
 
+    /// Drafts and plans the early warning for the alert `id`. If it may not be sent, the draft's `obstacle` says
+    /// why.
     fn draft(
         &self,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         id: &ObjectUuid,
         form: &EarlyWarningForm,
     ) -> Result<(EarlyWarningDraft, AlertRelease), AlertError> {
-        let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
+        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
         let source = Alert::from_view(opened.view()).ok_or_else(no_alert)?;
         let floor = opened.view().units().first().ok_or_else(no_alert)?.marking.clone();
         let now = self.now();
         let members = self.members();
-        let mut warning = Alert {
-            id: new_id().hyphenated(),
-            version: 1,
-            kind: AlertKind::EarlyWarning,
-            cleared: false,
-            title: stated(&form.title).unwrap_or(&source.title).to_owned(),
-            description: stated(&form.description).unwrap_or(&source.description).to_owned(),
-            note: form.note.trim().to_owned(),
-            aware_at: source.aware_at.or(Some(opened.handle().stored.0)),
-            acknowledge_by: default_deadline(source.severity, now).filter(|_| !members.is_empty()),
-            warns_of: Some(source.id.clone()),
-            ..source.clone()
-        };
-        // Drop sectors that this software version does not know, and a sensor report that policy has partly withheld.
-        warning.sectors.retain(|sector| SECTORS.contains(&sector.as_str()));
-        warning.sensor.take_if(|sensor| sensor.geometry.is_none() || sensor.kind.is_empty());
+
+        let mut warning = compose_warning(&source, form, opened.handle().stored.0);
+        if !members.is_empty() {
+            warning.acknowledge_by = default_deadline(source.severity, now);
+        }
         warning.faults().into_result()?;
-        let plan = |warning: &Alert| self.plan(warning, Some(&floor), urgent(ALERT_MEDIA_TYPE, only(members.clone())));
+
         // Channels receive the object as stored here, so remove the fields that policy would withhold from every hub.
+        let parameters = urgent(ALERT_MEDIA_TYPE, only(members));
+        let trial = self.plan(&warning, Some(&floor), parameters.clone())?;
         let mut withheld = Vec::new();
-        for field in identifying_fields(&plan(&warning)?) {
+        for field in identifying_fields(&trial) {
             if remove(&mut warning, &field) {
                 withheld.push(format!("`{field}` is left out: it may identify a victim or a person"));
             }
         }
-        let release = plan(&warning)?;
+        let release = self.plan(&warning, Some(&floor), parameters)?;
         withheld.extend(self.withheld(&release));
-        let outside = self.reader(&AlertAuthor::outside()).visibility(opened.handle()).map_err(ServiceError::from)?;
-        let channels = self.open_channels(warning.tlp, outside.grant().is_some(), &mut withheld);
+
+        // Channels get the warning only if policy would show the alert to an external recipient.
+        let external_visibility =
+            self.reader(&AlertAuthor::outside()).visibility(opened.handle()).map_err(ServiceError::from)?;
+        let channels = self.open_channels(warning.tlp, external_visibility.grant().is_some(), &mut withheld);
         let hubs = self.names_of(release.recipients());
+
         let obstacle = if let Some(field) = identifying_fields(&release).first() {
             Some(format!("`{field}` may identify a victim or a person; reword it"))
         } else if is_limited(&floor) {
@@ -130,6 +127,7 @@ impl AlertService {
         } else {
             None
         };
+
         let elapsed_s = now.saturating_sub(warning.aware_at.unwrap_or(now));
         Ok((EarlyWarningDraft { warning, elapsed_s, hubs, channels, withheld, obstacle }, release))
     }
@@ -163,11 +161,16 @@ impl AlertService {
     /// Withdraws this hub's early warnings for withdrawn alerts, because a warning repeats the alert's text.
     pub(crate) fn follow_withdrawals(&self) -> Result<(), ServiceError> {
         let index = self.refreshed()?;
-        let own = index.alerts.values().filter(|row| row.own);
-        let orphans =
-            own.filter_map(|row| Some((row.id(), row.warns_of.filter(|alert| !index.alerts.contains_key(alert))?)));
-        let orphans: Vec<_> = orphans.collect();
+        let mut orphans = Vec::new();
+        for row in index.alerts.values().filter(|row| row.own) {
+            if let Some(alert) = row.warns_of
+                && !index.alerts.contains_key(&alert)
+            {
+                orphans.push((row.id(), alert));
+            }
+        }
         drop(index);
+
         for (uuid, alert) in orphans {
             if let Some(class) = self.withdrawals.class_of(&alert)? {
                 let reason = format!("the alert {} that it passes on was withdrawn", alert.hyphenated());
@@ -201,6 +204,28 @@ impl AlertService {
         }
         open
     }
+}
+
+/// Builds an early warning, without a deadline, from the alert `source` and the changes in `form`.
+fn compose_warning(source: &Alert, form: &EarlyWarningForm, stored_at: u64) -> Alert {
+    let mut warning = Alert {
+        id: new_id().hyphenated(),
+        version: 1,
+        kind: AlertKind::EarlyWarning,
+        cleared: false,
+        title: stated(&form.title).unwrap_or(&source.title).to_owned(),
+        description: stated(&form.description).unwrap_or(&source.description).to_owned(),
+        note: form.note.trim().to_owned(),
+        aware_at: source.aware_at.or(Some(stored_at)),
+        acknowledge_by: None,
+        warns_of: Some(source.id.clone()),
+        ..source.clone()
+    };
+
+    // Drop sectors that this software version does not know, and a sensor report that policy has partly withheld.
+    warning.sectors.retain(|sector| SECTORS.contains(&sector.as_str()));
+    warning.sensor.take_if(|sensor| sensor.geometry.is_none() || sensor.kind.is_empty());
+    warning
 }
 
 /// Returns the fields in which the detectors identified someone other than an attacker.

@@ -27,28 +27,33 @@ impl AlertService {
     /// Stores a false-positive sighting of the reported indicator. Returns a warning if indicators stay in detection.
     pub(crate) fn add_false_positive(
         &self,
-        by: &AlertAuthor,
-        reported: &FalsePositiveTarget,
+        author: &AlertAuthor,
+        target: &FalsePositiveTarget,
     ) -> Result<Option<&'static str>, ServiceError> {
-        let Some(opened) = self.reader(by).get(&reported.object)? else { return Ok(None) };
+        let Some(opened) = self.reader(author).get(&target.object)? else { return Ok(None) };
         let schema = self.access.formats().schema(&opened.view().share().media_type);
-        let mut named = indicators(schema, opened.view())
-            .filter(|indicator| indicator.to_detect && reported.unit.is_none_or(|unit| unit == indicator.uuid));
-        let Some(indicator) = named.next() else { return Ok(None) };
-        if named.next().is_some() {
+        let mut matching = indicators(schema, opened.view())
+            .filter(|indicator| indicator.to_detect && target.unit.is_none_or(|unit| unit == indicator.uuid));
+
+        // A sighting is about one indicator, so the report must single one out.
+        let Some(indicator) = matching.next() else { return Ok(None) };
+        if matching.next().is_some() {
             return Ok(Some(NO_UNIT));
         }
-        if reported.names_recipients || reported.label > Some(indicator.marking.tlp) {
+
+        // A sighting could reach more hubs than a report that its author has restricted.
+        if target.names_recipients || target.label > Some(indicator.marking.tlp) {
             return Ok(Some(RESTRICTED));
         }
+
         let sighting = Sighting {
             uuid: ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
-            event: reported.object,
+            event: target.object,
             attribute: indicator.uuid,
             seen: UnixSeconds(self.now()),
             kind: SightingKind::FalsePositive,
         };
-        self.sightings.report(&by.principal(), vec![(sighting, SOURCE.to_owned())])?;
+        self.sightings.report(&author.principal(), vec![(sighting, SOURCE.to_owned())])?;
         Ok(None)
     }
 }

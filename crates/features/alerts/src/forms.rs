@@ -20,9 +20,11 @@ pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, F
     if body.trim_ascii().is_empty() {
         return Ok(T::default());
     }
+
     let document: Value =
         serde_json::from_slice(body).map_err(|error| FieldErrors::of("body", format!("invalid JSON: {error}")))?;
     let Value::Object(fields) = &document else { return Err(FieldErrors::of("body", "must be a JSON object")) };
+
     T::deserialize(&document).map_err(|error| {
         // Serde does not say where it failed. Every field is optional, so each can be tried alone.
         let shortened = |text: &str| text.chars().take(300).collect::<String>();

@@ -83,7 +83,9 @@ impl AlertIndex {
     pub(crate) fn add_message(&mut self, row: MessageRow) {
         let id = row.handle.object.uuid;
         self.references.extend(row.about.map(|about| (about, id)));
-        self.unlogged.extend(row.about.filter(|_| row.kind == MessageKind::Acknowledgement));
+        if row.kind == MessageKind::Acknowledgement {
+            self.unlogged.extend(row.about);
+        }
         self.messages.insert(id, Arc::new(row));
         self.generation += 1;
     }
@@ -112,8 +114,8 @@ impl AlertIndex {
 
     /// Returns the time of `hub`'s first receipt or acknowledgement for `alert`.
     pub(crate) fn received(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
-        let said = self.messages_about(&alert.id()).filter(|row| row.handle.origin == *hub && row.is_receipt());
-        said.map(|row| row.at).min()
+        let receipts = self.messages_about(&alert.id()).filter(|row| row.handle.origin == *hub && row.is_receipt());
+        receipts.map(|row| row.at).min()
     }
 
     /// Returns `hub`'s first acknowledgement for the alert's current deadline.

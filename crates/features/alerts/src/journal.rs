@@ -56,25 +56,44 @@ impl AlertService {
         logged.inspect_err(|_| self.index.lock().unlogged.extend(ids))
     }
 
+    /// Returns the steps of an alert that belong in the log: its sending, if this hub sent it, and its
+    /// acknowledgements.
     fn steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {
         let log = self.publisher.log.id;
         let version = row.handle.object.version;
+
         // These steps are already in an earlier generation of the log. Logging them again would record the wrong time.
         let is_of_earlier_log = |object: &ObjectHandle| self.is_published_here(object) && object.object.log != log;
         if is_of_earlier_log(&row.handle) {
             return Vec::new();
         }
+
         let step = match version.0 {
             _ if row.cleared => AlertStep::Cleared,
             1 => AlertStep::Sent,
             _ => AlertStep::Updated,
         };
-        let mut steps = Vec::from_iter(row.own.then(|| share(row, step)));
+        let mut steps = Vec::new();
+        if row.own {
+            steps.push(share(row, step));
+        }
+
         for hub in self.acknowledgers(row) {
-            if let Some(message) = index.acknowledgement(row, &hub).filter(|it| !is_of_earlier_log(&it.handle)) {
-                let version = message.about_version.map_or(version, |stated| version.min(ObjectVersion(stated)));
-                steps.push(AlertShare { hub: Some(hub), version, ..share(row, AlertStep::Acknowledged) });
+            let Some(message) = index.acknowledgement(row, &hub) else { continue };
+            if is_of_earlier_log(&message.handle) {
+                continue;
             }
+
+            // A hub cannot acknowledge a version that does not exist yet.
+            let acknowledged_version = match message.about_version {
+                Some(stated) => version.min(ObjectVersion(stated)),
+                None => version,
+            };
+            steps.push(AlertShare {
+                hub: Some(hub),
+                version: acknowledged_version,
+                ..share(row, AlertStep::Acknowledged)
+            });
         }
         steps
     }

@@ -1,14 +1,15 @@
 //! Requests for information, answers and false-positive reports. Each stays within the marking and the audience of its object.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_hub::access::Reader;
+use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::order::PublishParameters;
 use cresset_interop::alert::{FieldErrors, MESSAGE_MEDIA_TYPE, Message, MessageKind};
+use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
@@ -21,7 +22,7 @@ use crate::index::MessageRow;
 use crate::read::{grant, is_staff};
 use crate::release::{AlertRelease, only, urgent};
 use crate::send::check_addressed;
-use crate::service::{AlertService, came_by_transfer};
+use crate::service::{AlertService, came_by_transfer, parse_optional_uuid};
 use crate::views::{AlertFilter, AlertSendResult, LIMIT_MAX, MessageEntry};
 
 /// Maximum number of messages shown for one thread. The newest are kept.
@@ -32,6 +33,17 @@ const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is 
 const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because messages do not cross a bridge; \
                                 publish a corrected version or withdraw the object, which does cross";
 
+/// The validated fields of a [`MessageForm`].
+struct ParsedMessage {
+    message: Message,
+    addressing: Addressing,
+    about: Option<ObjectUuid>,
+    unit: Option<ObjectUuid>,
+    /// The label that the author chose, if any.
+    label: Option<Tlp>,
+}
+
+/// What a message inherits from the object that it is about.
 struct MessageSubject {
     version: u64,
     marking: Marking,
@@ -74,15 +86,17 @@ impl AlertService {
         let replies = direct.flat_map(|row| std::iter::once(row).chain(index.messages_about(&row.handle.object.uuid)));
         let rows = replies.chain(index.messages.get(about)).filter(|row| !row.is_receipt()).cloned().collect();
         drop(index);
+
         let mut entries = self.newest(reader, rows, THREAD_MAX, Tlp::Red)?;
         entries.reverse();
+
         // This hub has two copies of an answer that it sent to all holders.
         let mut answers = BTreeSet::new();
-        entries.retain(|entry| {
-            match entry.message.as_ref().filter(|_| entry.own && entry.kind == MessageKind::Answer) {
-                Some(answer) => answers.insert((answer.at, answer.text.clone())),
-                None => true,
+        entries.retain(|entry| match &entry.message {
+            Some(answer) if entry.own && entry.kind == MessageKind::Answer => {
+                answers.insert((answer.at, answer.text.clone()))
             }
+            _ => true,
         });
         Ok(entries)
     }
@@ -93,28 +107,39 @@ impl AlertService {
     /// about this hub's object is sent to the object's recipients.
     pub async fn send_message(
         self: &Arc<Self>,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         form: MessageForm,
     ) -> Result<AlertSendResult, AlertError> {
-        by.check_sends()?;
-        let by = by.clone();
-        self.blocking(move |alerts| alerts.send_form(&by, &form)).await
+        author.check_sends()?;
+        let author = author.clone();
+        self.blocking(move |alerts| alerts.send_form(&author, &form)).await
     }
 
-    /// Returns the newest `limit` of `rows`. Content is included only for TLP labels up to `opens`.
+    /// Returns the newest `limit` of `rows`. Content is included only for TLP labels up to `content_ceiling`.
     fn newest(
         &self,
         reader: &Reader<'_>,
         mut rows: Vec<Arc<MessageRow>>,
         limit: usize,
-        opens: Tlp,
+        content_ceiling: Tlp,
     ) -> Result<Vec<MessageEntry>, ServiceError> {
+        // Constituents must not see messages between hubs.
+        if !is_staff(reader) {
+            return Ok(Vec::new());
+        }
+
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.handle.object.uuid)));
         rows.dedup_by_key(|row| row.handle.object.uuid);
-        let entry = |row: &Arc<MessageRow>| -> Result<Option<MessageEntry>, ServiceError> {
-            let Some(grant) = grant(reader, &row.handle)? else { return Ok(None) };
-            let opened = if row.tlp <= opens { reader.open(&row.handle)? } else { None };
-            Ok(Some(MessageEntry {
+
+        let mut entries = Vec::new();
+        for row in &rows {
+            if entries.len() >= limit {
+                break;
+            }
+
+            let Some(grant) = grant(reader, &row.handle)? else { continue };
+            let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
+            entries.push(MessageEntry {
                 id: row.handle.object.uuid.hyphenated(),
                 kind: row.kind,
                 from: self.sender(&row.handle, &grant),
@@ -123,22 +148,77 @@ impl AlertService {
                 stored: row.handle.stored.0,
                 about: row.about.map(|about| about.hyphenated()),
                 message: opened.and_then(|opened| Message::from_view(opened.view())),
-            }))
-        };
-        rows.iter().filter(|_| is_staff(reader)).filter_map(|row| entry(row).transpose()).take(limit).collect()
+            });
+        }
+        Ok(entries)
     }
 
-    fn send_form(&self, by: &AlertAuthor, form: &MessageForm) -> Result<AlertSendResult, AlertError> {
-        let mut composer = AlertFormParser::new(self.now());
-        let is_written = |kind: &MessageKind| !matches!(kind, MessageKind::Receipt | MessageKind::Acknowledgement);
-        let parse = |name: &str| MessageKind::from_name(name).filter(is_written);
-        let kind = composer.read("kind", &form.kind, parse, "expected request, answer or false-positive");
-        let about = composer.uuid("about", &form.about);
-        let unit = composer.uuid("unit", &form.unit);
-        let label = composer.label(&form.label);
-        let mut message = Message {
+    /// Validates and sends a message. Once it is sent, a failure of a later step is only a warning in the result.
+    fn send_form(&self, author: &AlertAuthor, form: &MessageForm) -> Result<AlertSendResult, AlertError> {
+        let ParsedMessage { mut message, mut addressing, about, unit, label } = self.parse_message_form(form)?;
+
+        // A message about an object stays within that object's label and audience.
+        let subject = match &about {
+            Some(about) => Some(self.subject(author, message.kind, about, unit.as_ref())?),
+            None => None,
+        };
+        if let Some(subject) = &subject {
+            self.check_within_subject(subject, label, &addressing)?;
+            addressing = only(if addressing.only { addressing.to } else { subject.audience.clone() });
+            message.tlp = message.tlp.max(subject.tlp);
+            message.exercise = subject.marking.exercise;
+            message.about_version = Some(subject.version);
+        }
+
+        // Plan the copy before sending, so that nothing is sent if the copy is refused.
+        let parameters = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
+        let floor = subject.as_ref().map(|subject| &subject.marking);
+        let release = self.plan_message(&message, floor, parameters)?;
+        let copy = if form.all_holders { self.copy_for_holders(author, &message, &release)? } else { None };
+        let mut result = self.release_new(author, release)?;
+
+        if let Some(copy) = copy {
+            match self.send_copy(author, &message, copy) {
+                Ok(copy_result) => merge_send_results(&mut result, copy_result),
+                Err(error) => result.warnings.push(format!("the other holders did not get the answer: {error}")),
+            }
+        } else if form.all_holders {
+            result.warnings.push("no further hub is known to hold the object".to_owned());
+        }
+
+        if let Some(subject) = subject {
+            result.warnings.extend(subject.unreached);
+            if label.is_none() && subject.tlp > subject.marking.tlp {
+                let tlp = message.tlp;
+                let warning =
+                    format!("the message inherits {tlp} from a part of the object; name a unit to avoid that");
+                result.warnings.push(warning);
+            }
+        }
+
+        if message.kind == MessageKind::FalsePositive
+            && let Some(object) = about
+        {
+            let target = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
+            match self.add_false_positive(author, &target) {
+                Ok(warning) => result.warnings.extend(warning.map(str::to_owned)),
+                Err(error) => result.warnings.push(format!("the value stays in block lists and streams: {error}")),
+            }
+        }
+        Ok(result)
+    }
+
+    /// Builds a message and its addressing from a form. The error lists every invalid field.
+    fn parse_message_form(&self, form: &MessageForm) -> Result<ParsedMessage, AlertError> {
+        let mut parser = AlertFormParser::new(self.now());
+        let kind = parser.read("kind", &form.kind, parse_message_kind, "expected request, answer or false-positive");
+        let about = parser.uuid("about", &form.about);
+        let unit = parser.uuid("unit", &form.unit);
+        let label = parser.label(&form.label);
+
+        let message = Message {
             id: new_id().hyphenated(),
-            kind: composer.required("kind", kind).unwrap_or(MessageKind::Request),
+            kind: parser.required("kind", kind).unwrap_or(MessageKind::Request),
             tlp: label.unwrap_or(Tlp::Clear),
             exercise: false,
             at: self.now(),
@@ -148,72 +228,49 @@ impl AlertService {
             unit: unit.map(|unit| unit.hyphenated()),
             text: form.text.trim().to_owned(),
         };
-        composer.add(message.faults());
+        parser.add(message.faults());
         if form.all_holders && (message.kind != MessageKind::Answer || !form.to.is_empty()) {
-            composer.faults.add("all_holders", "is only for an answer that names no recipients");
+            parser.faults.add("all_holders", "is only for an answer that names no recipients");
         }
-        let mut addressing = self.address(&form.to, &[], &mut composer.faults);
-        if about.is_none() && composer.faults.reason("about").is_none() {
-            composer.required("label", label);
-            check_addressed(message.tlp, &addressing, &mut composer.faults);
+
+        // Without an object to inherit them from, the label and the recipients must come from the form.
+        let addressing = self.address(&form.to, &[], &mut parser.faults);
+        if about.is_none() && parser.faults.reason("about").is_none() {
+            parser.required("label", label);
+            check_addressed(message.tlp, &addressing, &mut parser.faults);
         }
-        composer.faults.into_result()?;
-        let subject = about.map(|about| self.subject(by, message.kind, &about, unit.as_ref())).transpose()?;
-        if let Some(MessageSubject { version, marking, tlp, audience, .. }) = &subject {
-            if label.is_some_and(|label| label < *tlp) {
-                return Err(FieldErrors::of("label", format!("is weaker than the object's {tlp}")).into());
-            }
-            if !addressing.to.is_subset(audience) {
-                let hubs: Vec<String> = self.names_of(audience).into_iter().map(|hub| hub.country).collect();
-                let reason = format!("a message about this object may go to {} only", hubs.join(", "));
-                return Err(FieldErrors::of("to", reason).into());
-            }
-            addressing = only(if addressing.only { addressing.to } else { audience.clone() });
-            (message.tlp, message.exercise, message.about_version) =
-                (message.tlp.max(*tlp), marking.exercise, Some(*version));
+
+        parser.faults.into_result()?;
+        Ok(ParsedMessage { message, addressing, about, unit, label })
+    }
+
+    /// Refuses a label that is weaker than the subject's, and recipients outside its audience.
+    fn check_within_subject(
+        &self,
+        subject: &MessageSubject,
+        label: Option<Tlp>,
+        addressing: &Addressing,
+    ) -> Result<(), AlertError> {
+        let tlp = subject.tlp;
+        if label.is_some_and(|label| label < tlp) {
+            return Err(FieldErrors::of("label", format!("is weaker than the object's {tlp}")).into());
         }
-        let order = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
-        let release = self.plan_message(&message, subject.as_ref().map(|subject| &subject.marking), order)?;
-        let copy = form.all_holders.then(|| self.copy_for_holders(by, &message, &release)).transpose()?;
-        let mut sent = self.release_new(by, release)?;
-        match copy {
-            None => {}
-            Some(None) => sent.warnings.push("no further hub is known to hold the object".to_owned()),
-            // The answer is already sent, so a failure here is only a warning.
-            Some(Some(copy)) => match self.send_copy(by, &message, copy) {
-                Ok(copied) => {
-                    sent.recipients.extend(copied.recipients);
-                    sent.recipients.sort();
-                    sent.queued.extend(copied.queued);
-                    sent.warnings.extend(copied.warnings);
-                }
-                Err(error) => sent.warnings.push(format!("the other holders did not get the answer: {error}")),
-            },
+
+        if !addressing.to.is_subset(&subject.audience) {
+            let hubs: Vec<String> = self.names_of(&subject.audience).into_iter().map(|hub| hub.country).collect();
+            let reason = format!("a message about this object may go to {} only", hubs.join(", "));
+            return Err(FieldErrors::of("to", reason).into());
         }
-        sent.warnings.extend(subject.iter().flat_map(|subject| subject.unreached.clone()));
-        if subject.is_some_and(|subject| label.is_none() && subject.tlp > subject.marking.tlp) {
-            let tlp = message.tlp;
-            sent.warnings
-                .push(format!("the message inherits {tlp} from a part of the object; name a unit to avoid that"));
-        }
-        if let Some(object) = about.filter(|_| message.kind == MessageKind::FalsePositive) {
-            let reported = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
-            // The report is already sent, so a failure here is only a warning.
-            match self.add_false_positive(by, &reported) {
-                Ok(warning) => sent.warnings.extend(warning.map(str::to_owned)),
-                Err(error) => sent.warnings.push(format!("the value stays in block lists and streams: {error}")),
-            }
-        }
-        Ok(sent)
+        Ok(())
     }
 
     fn plan_message(
         &self,
         message: &Message,
         floor: Option<&Marking>,
-        order: PublishParameters,
+        parameters: PublishParameters,
     ) -> Result<AlertRelease, AlertError> {
-        let release = self.plan(message, floor, order)?;
+        let release = self.plan(message, floor, parameters)?;
         self.check_reaches(&release)?;
         // A message is useless if policy withholds its text, so ask the author to reword it.
         if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
@@ -226,22 +283,28 @@ impl AlertService {
     /// because they may not know of the request. Returns `None` if there is no such hub.
     fn copy_for_holders(
         &self,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         answer: &Message,
         release: &AlertRelease,
     ) -> Result<Option<AnswerCopy>, AlertError> {
-        let refusal = |reason: &str| FieldErrors::of("all_holders", reason);
-        let uuid = |text: &Option<String>| ObjectUuid::parse_hyphenated(text.as_deref()?).ok();
-        let opened = uuid(&answer.about).map(|id| self.reader(by).get(&id)).transpose().map_err(ServiceError::from)?;
-        let request = opened.flatten().and_then(|opened| Message::from_view(opened.view()));
-        let about = request.as_ref().and_then(|request| uuid(&request.about));
-        let (request, about) = request.zip(about).ok_or_else(|| refusal("the request is not about an object"))?;
-        let mut subject = self.subject(by, MessageKind::Request, &about, uuid(&request.unit).as_ref())?;
+        let no_object = || FieldErrors::of("all_holders", "the request is not about an object");
+        let request_id = parse_optional_uuid(answer.about.as_deref()).ok_or_else(no_object)?;
+        let opened = self.reader(author).get(&request_id).map_err(ServiceError::from)?.ok_or_else(no_object)?;
+        let request = Message::from_view(opened.view()).ok_or_else(no_object)?;
+
+        let about = parse_optional_uuid(request.about.as_deref()).ok_or_else(no_object)?;
+        let unit = parse_optional_uuid(request.unit.as_deref());
+        let mut subject = self.subject(author, MessageKind::Request, &about, unit.as_ref())?;
+
         // An answer may quote its request.
         if request.tlp > subject.tlp {
-            return Err(refusal("the request has a stricter label than its object, so only its hub is answered").into());
+            let reason = "the request has a stricter label than its object, so only its hub is answered";
+            return Err(FieldErrors::of("all_holders", reason).into());
         }
-        if self.publisher.live_local(&about).map_err(ServiceError::from)?.is_none() && subject.unreached.is_empty() {
+
+        // For another hub's object, the audience so far is only its owner.
+        let is_foreign = self.publisher.live_local(&about).map_err(ServiceError::from)?.is_none();
+        if is_foreign && subject.unreached.is_empty() {
             subject.audience.extend(self.publisher.fellow_holders(&about).map_err(ServiceError::from)?);
         }
         let answered = BTreeSet::from_iter(release.recipients().copied());
@@ -249,6 +312,7 @@ impl AlertService {
         if others.is_empty() {
             return Ok(None);
         }
+
         let message = Message {
             id: new_id().hyphenated(),
             tlp: answer.tlp.max(subject.tlp),
@@ -258,46 +322,62 @@ impl AlertService {
             ..answer.clone()
         };
         let marking = subject.marking.merge(&release.planned.parsed.object.marking);
-        let order = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, only(others)) };
-        self.plan_message(&message, Some(&marking), order.clone())?;
-        Ok(Some(AnswerCopy { message, marking, order }))
+        let parameters = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, only(others)) };
+
+        // Only a check: the copy is planned again when it is sent.
+        self.plan_message(&message, Some(&marking), parameters.clone())?;
+        Ok(Some(AnswerCopy { message, marking, order: parameters }))
     }
 
     /// Sends the copy of an answer that is stored. It is derived from the answer, so that it is withdrawn with it.
-    fn send_copy(&self, by: &AlertAuthor, answer: &Message, copy: AnswerCopy) -> Result<AlertSendResult, AlertError> {
+    fn send_copy(
+        &self,
+        author: &AlertAuthor,
+        answer: &Message,
+        copy: AnswerCopy,
+    ) -> Result<AlertSendResult, AlertError> {
         let uuid = ObjectUuid::parse_hyphenated(&answer.id).map_err(ServiceError::internal)?;
         let inputs = DerivationInputs::from_iter([DerivationInput { uuid, version: None }]);
-        let order = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.order };
-        Ok(self.release_new(by, self.plan_message(&copy.message, Some(&copy.marking), order)?)?)
+        let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.order };
+        Ok(self.release_new(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
     }
 
+    /// Works out the marking and the audience that a message inherits from the object `id`, or from one `unit` of
+    /// it.
     fn subject(
         &self,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         kind: MessageKind,
         id: &ObjectUuid,
         unit: Option<&ObjectUuid>,
     ) -> Result<MessageSubject, AlertError> {
         let unknown = || FieldErrors::of("about", "there is no such object");
-        let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(unknown)?;
+        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(unknown)?;
         let handle = opened.handle();
         let units = opened.view().units();
-        let is_request = Message::from_view(opened.view()).is_some_and(|it| it.kind == MessageKind::Request);
+
+        let is_request = Message::from_view(opened.view()).is_some_and(|message| message.kind == MessageKind::Request);
         if kind == MessageKind::Answer && !is_request {
             return Err(FieldErrors::of("about", "must be a request for information").into());
         }
+
         let mut marking = units.first().ok_or_else(unknown)?.marking.clone();
         if unit.is_some() {
             let found = units.iter().find(|known| known.uuid.as_ref() == unit);
             marking = marking.merge(&found.ok_or_else(|| FieldErrors::of("unit", "is not in this object"))?.marking);
         }
+
+        // Each holder comes with the strictest label that it has. Of another hub's object, only the owner counts.
         let mut holders = if self.is_published_here(handle) {
             self.publisher.holders(id, unit)?
         } else {
-            [(handle.origin, units.markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max))].into()
+            let tlp = units.markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max);
+            [(handle.origin, tlp)].into()
         };
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
+
+        // Messages do not cross into another consortium, so warn of those who will miss this one.
         let mut unreached = Vec::new();
         if came_by_transfer(&opened) {
             unreached.push(AUTHOR_NOT_REACHED.to_owned());
@@ -309,16 +389,45 @@ impl AlertService {
                 }
             }
         }
-        // Cap each label at the strictest one that the author can see, or the message's label would reveal that hidden parts exist.
-        holders.values_mut().for_each(|tlp| *tlp = opened.grant().strictest_tlp().min(*tlp));
-        // A message about the whole object may quote any part, so it goes only to the hubs that received the strictest part.
-        let strictest = holders.values().copied().max().filter(|_| unit.is_none());
-        let audience: BTreeSet<HubId> =
-            holders.into_iter().filter(|(_, tlp)| strictest <= Some(*tlp)).map(|(hub, _)| hub).collect();
+
+        let (audience, quotable_tlp) = select_audience(&opened, unit, holders);
         if audience.is_empty() {
             return Err(FieldErrors::of("about", "no other hub has this object").into());
         }
-        let tlp = marking.tlp.max(strictest.unwrap_or(Tlp::Clear));
+        let tlp = marking.tlp.max(quotable_tlp);
         Ok(MessageSubject { version: handle.object.version.0, marking, tlp, audience, unreached })
     }
+}
+
+/// Selects the holders that may get a message, and the label that it needs for the other parts which it may quote.
+fn select_audience(
+    object: &AuthorisedView,
+    unit: Option<&ObjectUuid>,
+    mut holders: BTreeMap<HubId, Tlp>,
+) -> (BTreeSet<HubId>, Tlp) {
+    if unit.is_some() {
+        return (holders.into_keys().collect(), Tlp::Clear);
+    }
+
+    // Cap each label at the strictest one that the author can see, or the message's label would reveal that hidden parts exist.
+    for tlp in holders.values_mut() {
+        *tlp = object.grant().strictest_tlp().min(*tlp);
+    }
+
+    // A message about the whole object may quote any part, so it goes only to the hubs that received the strictest part.
+    let strictest = holders.values().copied().max().unwrap_or(Tlp::Clear);
+    holders.retain(|_, tlp| *tlp >= strictest);
+    (holders.into_keys().collect(), strictest)
+}
+
+/// Parses the kinds of message that a form may ask for, which excludes receipts and acknowledgements.
+fn parse_message_kind(name: &str) -> Option<MessageKind> {
+    MessageKind::from_name(name).filter(|kind| !matches!(kind, MessageKind::Receipt | MessageKind::Acknowledgement))
+}
+
+fn merge_send_results(result: &mut AlertSendResult, other: AlertSendResult) {
+    result.recipients.extend(other.recipients);
+    result.recipients.sort();
+    result.queued.extend(other.queued);
+    result.warnings.extend(other.warnings);
 }

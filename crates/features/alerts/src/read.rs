@@ -33,6 +33,7 @@ impl AlertService {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
         let mut rows: Vec<Arc<AlertRow>> = self.refreshed()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
+
         let mut entries = Vec::new();
         let mut reports = 0;
         for row in rows {
@@ -60,9 +61,11 @@ impl AlertService {
         if entry.alert.is_none() {
             entry.alert = reader.open(&row.handle)?.and_then(|opened| Alert::from_view(opened.view()));
         }
+
         let mut warnings: Vec<Arc<AlertRow>> = self.index.lock().warnings_of(id).cloned().collect();
         warnings.sort_unstable_by_key(|row| (row.handle.stored, row.id()));
         let early_warnings = warnings.iter().filter_map(|row| self.entry_of(reader, row).transpose());
+
         let is_sender = entry.own && is_staff(reader);
         Ok(Some(AlertDetail {
             receipts: if is_sender { self.receipts(reader, &row)? } else { Vec::new() },
@@ -79,6 +82,7 @@ impl AlertService {
         let mut rows: Vec<_> = index.alerts.values().filter(|row| self.is_overdue(&index, row)).cloned().collect();
         drop(index);
         rows.sort_unstable_by_key(|row| (row.acknowledge_by, row.id()));
+
         let mut escalations = Vec::new();
         for row in rows {
             if let Some(entry) = self.entry_of(reader, &row)?.filter(|entry| entry.overdue) {
@@ -93,14 +97,19 @@ impl AlertService {
         Ok(self.refreshed()?.alerts.get(id).cloned())
     }
 
+    /// Builds the list entry of an alert as `reader` sees it. Returns `None` if the alert is hidden or superseded.
     pub(crate) fn entry_of(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Option<AlertEntry>, ServiceError> {
         let Some(grant) = grant(reader, &row.handle)? else { return Ok(None) };
+
+        // Reading TLP:RED is logged, so its content is left out until somebody asks for that alert.
         let alert = match row.tlp {
             Tlp::Red => None,
             _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
         };
+
         let index = self.index.lock();
-        let acknowledgement = index.acknowledgement(row, &self.hub.id()).filter(|_| is_staff(reader));
+        let acknowledgement = if is_staff(reader) { index.acknowledgement(row, &self.hub.id()) } else { None };
+
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
             version: row.handle.object.version.0,
@@ -148,9 +157,13 @@ impl AlertService {
                 received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.received(row, hub) },
                 acknowledged: index.acknowledgement(row, hub).map(|message| message.at),
                 overdue,
-                contacts: contacts.get(hub).filter(|_| overdue).into_iter().flatten().map(duty_contact).collect(),
+                contacts: match contacts.get(hub) {
+                    Some(contacts) if overdue => contacts.iter().map(duty_contact).collect(),
+                    _ => Vec::new(),
+                },
             }
         };
+
         let mut receipts: Vec<AlertRecipientStatus> = self.acknowledgers(row).iter().map(receipt).collect();
         receipts.sort_by(|a, b| a.hub.cmp(&b.hub));
         Ok(receipts)
@@ -159,8 +172,10 @@ impl AlertService {
 
 /// Returns the reader's access grant, or `None` if the version is hidden or superseded.
 pub(crate) fn grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ReadGrant>, ServiceError> {
-    let current = reader.current(&handle.object.uuid)?.filter(|current| current.object == handle.object);
-    Ok(current.map(|current| reader.visibility(&current)).transpose()?.and_then(|visibility| visibility.grant()))
+    match reader.current(&handle.object.uuid)? {
+        Some(current) if current.object == handle.object => Ok(reader.visibility(&current)?.grant()),
+        _ => Ok(None),
+    }
 }
 
 /// Whether the reader belongs to the hub's own organisation. Constituents must not see messages and receipts between hubs.

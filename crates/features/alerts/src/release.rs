@@ -10,7 +10,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::Warning;
 use cresset_interop::alert::FieldErrors;
 use cresset_policy::Addressing;
-use cresset_policy::plan::{HeldUnit, HubPlan};
+use cresset_policy::plan::HeldUnit;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
@@ -57,17 +57,21 @@ impl AlertService {
         &self,
         document: &impl Serialize,
         floor: Option<&Marking>,
-        order: PublishParameters,
+        parameters: PublishParameters,
     ) -> Result<AlertRelease, ServiceError> {
         let document = serde_json::to_vec(document).map_err(ServiceError::internal)?;
-        let planned = self.publisher.plan_above(&document, floor, &order)?;
+        let planned = self.publisher.plan_above(&document, floor, &parameters)?;
+
         // Alerts have no review queue, so the author gets an error and can correct the text.
-        let mut warnings = planned.parsed.warnings.iter().filter(|_| planned.plan.releases_nothing());
-        if let Some(Warning::Sign { place, sign, .. }) = warnings.find(|it| matches!(it, Warning::Sign { .. })) {
-            return Err(not_sent(format!("{place} {sign}"))
-                .hint("send it with the label that the text asks for, or reword the text"));
+        if planned.plan.releases_nothing() {
+            for warning in &planned.parsed.warnings {
+                if let Warning::Sign { place, sign, .. } = warning {
+                    let error = not_sent(format!("{place} {sign}"));
+                    return Err(error.hint("send it with the label that the text asks for, or reword the text"));
+                }
+            }
         }
-        Ok(AlertRelease { planned, order })
+        Ok(AlertRelease { planned, order: parameters })
     }
 
     pub(crate) fn check_reaches(&self, release: &AlertRelease) -> Result<(), ServiceError> {
@@ -83,17 +87,19 @@ impl AlertService {
     }
 
     /// Publishes the release. Units that no other hub may receive are still stored locally.
-    pub(crate) fn release(&self, by: &AlertAuthor, release: AlertRelease) -> Result<AlertSendResult, ServiceError> {
+    pub(crate) fn release(&self, author: &AlertAuthor, release: AlertRelease) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
         let recipients = self.names_of(release.recipients());
         let queued = self.publisher.queued(&release.planned);
         let warnings = self.withheld(&release);
-        let AlertRelease { mut planned, order } = release;
+
+        let AlertRelease { mut planned, order: parameters } = release;
         planned.keep_at_home = true;
-        self.publisher.release_now(planned, &order)?;
+        self.publisher.release_now(planned, &parameters)?;
+
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
-        let recorded = self.reader(by).record(AccessAction::Published, &id).map_err(ServiceError::from);
+        let recorded = self.reader(author).record(AccessAction::Published, &id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
@@ -107,24 +113,33 @@ impl AlertService {
         let snapshot = self.hub.membership();
         let groups = addressing.groups.iter().filter_map(|group| snapshot.groups.get(group));
         let members: BTreeSet<&HubId> = groups.flat_map(|group| &group.members).collect();
-        let is_meant = |hub: &&HubPlan| {
-            addressing.to.contains(&hub.hub)
-                || (snapshot.may_receive(&hub.hub) && (!addressing.only || members.contains(&hub.hub)))
-        };
-        let mut hubs = BTreeMap::<(String, String), Vec<String>>::new();
-        for hub in plan.hubs.iter().filter(is_meant) {
-            let held = hub.held.iter().take(if hub.view.is_some() { usize::MAX } else { 1 });
-            for unit in held {
-                let field = plan.units.get(unit.unit as usize).filter(|_| hub.view.is_some());
-                let what = field.map_or("everything".to_owned(), |field| format!("`{}`", field.type_name));
-                hubs.entry((what, reason(unit))).or_default().push(hub.country.to_string());
+
+        let mut countries_by_cause = BTreeMap::<(String, String), Vec<String>>::new();
+        for hub in &plan.hubs {
+            let is_named = addressing.to.contains(&hub.hub);
+            let is_in_audience = snapshot.may_receive(&hub.hub) && (!addressing.only || members.contains(&hub.hub));
+            if !is_named && !is_in_audience {
+                continue;
+            }
+
+            // For a hub that gets nothing at all, the first reason is enough.
+            let gets_something = hub.view.is_some();
+            let reasons_max = if gets_something { usize::MAX } else { 1 };
+            for unit in hub.held.iter().take(reasons_max) {
+                let part = match plan.units.get(unit.unit as usize) {
+                    Some(field) if gets_something => format!("`{}`", field.type_name),
+                    _ => "everything".to_owned(),
+                };
+                countries_by_cause.entry((part, reason(unit))).or_default().push(hub.country.to_string());
             }
         }
-        let sentence = |((what, reason), mut hubs): ((String, String), Vec<String>)| {
-            hubs.sort();
-            format!("{what} is withheld from {}: {reason}", hubs.join(", "))
-        };
-        hubs.into_iter().map(sentence).collect()
+
+        let mut sentences = Vec::new();
+        for ((part, reason), mut countries) in countries_by_cause {
+            countries.sort();
+            sentences.push(format!("{part} is withheld from {}: {reason}", countries.join(", ")));
+        }
+        sentences
     }
 }
 

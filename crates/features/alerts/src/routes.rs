@@ -99,8 +99,8 @@ async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery)
     responses((status = 200, description = "`id`, `recipients`, in `queued` those that are not connected, and in `warnings` what policy withheld.", body = Object))
 )]
 async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply {
-    let by = AlertAuthor::of(&caller);
-    write(body, |form: AlertForm| alerts.send(&by, form)).await
+    let author = AlertAuthor::of(&caller);
+    write(body, |form: AlertForm| alerts.send(&author, form)).await
 }
 
 /// One alert with its receipts, early warnings and messages.
@@ -119,8 +119,8 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
 )]
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
-    let by = AlertAuthor::of(&caller);
-    write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
+    let author = AlertAuthor::of(&caller);
+    write(body, |form: UpdateForm| alerts.update(&author, id, form)).await
 }
 
 /// Gives the all-clear for an alert that this hub sent. Requires the alert role.
@@ -130,8 +130,8 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
 )]
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
-    let by = AlertAuthor::of(&caller);
-    write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
+    let author = AlertAuthor::of(&caller);
+    write(body, |form: ClearForm| alerts.clear(&author, id, form.note)).await
 }
 
 /// Acknowledges another hub's alert. Requires the alert role.
@@ -162,8 +162,8 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
 )]
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = uuid(&id)?;
-    let by = AlertAuthor::of(&caller);
-    write(body, |form: EarlyWarningForm| alerts.send_early_warning(&by, id, form)).await
+    let author = AlertAuthor::of(&caller);
+    write(body, |form: EarlyWarningForm| alerts.send_early_warning(&author, id, form)).await
 }
 
 /// Requests, answers and false-positive reports, newest first.
@@ -185,8 +185,8 @@ async fn list_messages(State(alerts): Service, caller: Caller, query: FilterQuer
     responses((status = 200, description = "The `id` and `recipients` of the message.", body = Object))
 )]
 async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Reply {
-    let by = AlertAuthor::of(&caller);
-    write(body, |form: MessageForm| alerts.send_message(&by, form)).await
+    let author = AlertAuthor::of(&caller);
+    write(body, |form: MessageForm| alerts.send_message(&author, form)).await
 }
 
 /// The messages about an object or request, oldest first.

@@ -19,115 +19,128 @@ use crate::views::AlertSendResult;
 
 impl AlertService {
     /// Sends an alert as an urgent object, ahead of routine traffic.
-    pub async fn send(self: &Arc<Self>, by: &AlertAuthor, form: AlertForm) -> Result<AlertSendResult, AlertError> {
-        by.check_sends()?;
-        let by = by.clone();
-        self.blocking(move |alerts| alerts.send_first(&by, &form)).await
+    pub async fn send(self: &Arc<Self>, author: &AlertAuthor, form: AlertForm) -> Result<AlertSendResult, AlertError> {
+        author.check_sends()?;
+        let author = author.clone();
+        self.blocking(move |alerts| alerts.send_first(&author, &form)).await
     }
 
     /// Sends the next version of an alert from this hub, to the same recipients.
     pub async fn update(
         self: &Arc<Self>,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         id: ObjectUuid,
         form: UpdateForm,
     ) -> Result<AlertSendResult, AlertError> {
-        by.check_sends()?;
-        let by = by.clone();
-        let next = move |composer: &mut AlertFormParser, before: Alert| {
-            let alert = composer.update(before.clone(), &form);
+        author.check_sends()?;
+        let author = author.clone();
+        let next = move |parser: &mut AlertFormParser, before: Alert| {
+            let alert = parser.update(before.clone(), &form);
             if alert.note.is_empty() && alert == (Alert { version: alert.version, note: String::new(), ..before }) {
-                composer.faults.add("note", "is required if nothing else changes");
+                parser.faults.add("note", "is required if nothing else changes");
             }
             alert
         };
-        self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
+        self.blocking(move |alerts| alerts.send_next(&author, &id, next)).await
     }
 
     /// Gives the all-clear for an alert that this hub sent.
     pub async fn clear(
         self: &Arc<Self>,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         id: ObjectUuid,
         note: String,
     ) -> Result<AlertSendResult, AlertError> {
-        by.check_sends()?;
-        by.check_role()?;
-        let by = by.clone();
+        author.check_sends()?;
+        author.check_role()?;
+        let author = author.clone();
         let form = UpdateForm { note, ..UpdateForm::default() };
-        let next =
-            move |composer: &mut AlertFormParser, before| Alert { cleared: true, ..composer.update(before, &form) };
-        self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
+        let next = move |parser: &mut AlertFormParser, before| Alert { cleared: true, ..parser.update(before, &form) };
+        self.blocking(move |alerts| alerts.send_next(&author, &id, next)).await
     }
 
-    fn send_first(&self, by: &AlertAuthor, form: &AlertForm) -> Result<AlertSendResult, AlertError> {
-        let mut composer = AlertFormParser::new(self.now());
-        let alert = composer.alert(form);
-        let addressing = self.address(&form.to, &form.groups, &mut composer.faults);
-        if composer.faults.reason("label").is_none() {
-            check_addressed(alert.tlp, &addressing, &mut composer.faults);
+    fn send_first(&self, author: &AlertAuthor, form: &AlertForm) -> Result<AlertSendResult, AlertError> {
+        let mut parser = AlertFormParser::new(self.now());
+        let alert = parser.alert(form);
+        let addressing = self.address(&form.to, &form.groups, &mut parser.faults);
+        if parser.faults.reason("label").is_none() {
+            check_addressed(alert.tlp, &addressing, &mut parser.faults);
         }
-        let chosen = composer.uuid("id", &form.id);
-        composer.faults.into_result()?;
+        let chosen = parser.uuid("id", &form.id);
+        parser.faults.into_result()?;
+
+        // An id that the caller chose makes the request safe to repeat.
         let _writing = chosen.is_some().then(|| self.writing.lock());
         if let Some(id) = chosen
             && !self.publisher.known_versions(&id).map_err(ServiceError::from)?.is_empty()
         {
-            return self.sent_before(by, &id);
+            return self.sent_before(author, &id);
         }
+
         let release = self.plan(&alert, None, urgent(ALERT_MEDIA_TYPE, addressing))?;
         self.check_reaches(&release)?;
-        Ok(self.release_new(by, release)?)
+        Ok(self.release_new(author, release)?)
     }
 
-    fn sent_before(&self, by: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
+    fn sent_before(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
         let taken = || FieldErrors::of("id", "belongs to another object");
         let row = self.row(id)?.filter(|row| row.own).ok_or_else(taken)?;
-        let entry = self.entry_of(&self.reader(by), &row)?.ok_or_else(taken)?;
+        let entry = self.entry_of(&self.reader(author), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
         let recipients = self.names_of(&row.recipients);
         let queued = self.publisher.still_queued(id).map_err(ServiceError::from)?;
         Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, queued, warnings })
     }
 
+    /// Sends the next version of an open alert of this hub. `build_next` makes it from the current version.
     fn send_next(
         &self,
-        by: &AlertAuthor,
+        author: &AlertAuthor,
         id: &ObjectUuid,
-        next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
+        build_next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
     ) -> Result<AlertSendResult, AlertError> {
         let _writing = self.writing.lock();
-        let entry = self.entry(&self.reader(by), id)?.ok_or_else(no_alert)?;
+        let entry = self.entry(&self.reader(author), id)?.ok_or_else(no_alert)?;
         if !entry.own {
             let error = ServiceError::usage("only the hub that sent an alert can update or clear it");
             return Err(error.hint("send that hub a request with `cresset alert ask`").into());
         }
-        self.check_changes(by, id)?;
+        self.check_changes(author, id)?;
         if entry.cleared {
             let error = ServiceError::usage("the all-clear has already been given for this alert");
             return Err(error.hint("send a new alert").into());
         }
+
+        // The next version is marked at least as strictly as the current one.
         let view = self.publisher.local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
-        let before = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
+        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
         let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
-        let mut composer = AlertFormParser::new(self.now());
-        let alert = next(&mut composer, before);
-        composer.faults.into_result()?;
+
+        let mut parser = AlertFormParser::new(self.now());
+        let alert = build_next(&mut parser, current);
+        parser.faults.into_result()?;
+
+        // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
         if entry.early_warning {
             self.publisher.check_ready().map_err(not_sent)?;
             if self.needs_second_person(&alert, floor.as_ref())? {
                 return Err(not_sent(NEEDS_SECOND_PERSON).into());
             }
         }
+
+        // Keep the recipients, except for those that have left the roster.
         let mut addressing = self.publisher.last_order(id)?.addressing;
         let snapshot = self.hub.membership();
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
         let release = self.plan(&alert, floor.as_ref(), urgent(ALERT_MEDIA_TYPE, addressing))?;
-        if let Some(field) = identifying_fields(&release).first().filter(|_| entry.early_warning) {
+
+        if entry.early_warning
+            && let Some(field) = identifying_fields(&release).first()
+        {
             let reason = "may identify a victim or a person, which an early warning must not";
             return Err(FieldErrors::of(field, reason).into());
         }
-        Ok(self.release(by, release)?)
+        Ok(self.release(author, release)?)
     }
 }
 

@@ -73,8 +73,8 @@ impl AlertService {
     }
 
     /// Returns a reader with the author's permissions, including TLP:RED.
-    pub fn reader(&self, of: &AlertAuthor) -> Reader<'_> {
-        self.access.reader(of.principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive)).with_red()
+    pub fn reader(&self, author: &AlertAuthor) -> Reader<'_> {
+        self.access.reader(author.principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive)).with_red()
     }
 
     /// Runs blocking work without acquiring a read permit, because alerts must not queue behind exports.
@@ -120,16 +120,23 @@ impl AlertService {
         let mut index = self.index.lock();
         let reader = self.reader(&AlertAuthor::service()).as_author(true);
         let rules = self.publisher.release_rules();
+
+        // Scan everything on first use or after a policy change, which may reveal hidden alerts.
         let cursor = match index.position.clone() {
-            Some((cursor, known)) if known == rules => cursor,
-            // Scan everything on first use or after a policy change, which may reveal hidden alerts.
-            earlier => {
-                let head = || self.access.encode_cursor(self.access.feed_head()?);
-                let cursor = earlier.map_or_else(head, |(cursor, _)| Ok(cursor))?;
+            Some((cursor, indexed_rules)) => {
+                if indexed_rules != rules {
+                    self.scan(&reader, &mut index)?;
+                }
+                cursor
+            }
+            None => {
+                // Take the cursor first, so that the feed covers whatever is stored during the scan.
+                let cursor = self.access.encode_cursor(self.access.feed_head()?)?;
                 self.scan(&reader, &mut index)?;
                 cursor
             }
         };
+
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
             let page = page?;
             for id in page.objects_in(&FORMATS) {
@@ -153,13 +160,16 @@ impl AlertService {
         Ok(())
     }
 
+    /// Replaces the index row of an alert or message with its current version, or removes the row if the object is
+    /// gone.
     fn load(&self, reader: &Reader<'_>, index: &mut AlertIndex, id: &ObjectUuid) -> Result<(), ServiceError> {
         let opened = reader.get(id)?;
         index.remove(id);
         let Some(opened) = opened else { return Ok(()) };
+
         let handle = opened.handle().clone();
         let own = self.is_own(&opened);
-        let uuid = |text: Option<String>| ObjectUuid::parse_hyphenated(&text?).ok();
+
         if let Some(alert) = Alert::from_view(opened.view()) {
             let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
             index.add_alert(AlertRow {
@@ -173,13 +183,21 @@ impl AlertService {
                 cleared: alert.cleared,
                 aware_at: alert.aware_at,
                 acknowledge_by: alert.acknowledge_by,
-                warns_of: uuid(alert.warns_of),
+                warns_of: parse_optional_uuid(alert.warns_of.as_deref()),
             });
-        } else if let Some(Message { tlp, kind, at, about, about_version, deadline, .. }) =
-            Message::from_view(opened.view())
-        {
-            let at = at.min(handle.stored.0);
-            let row = MessageRow { handle, own, tlp, kind, about: uuid(about), about_version, deadline, at };
+        } else if let Some(message) = Message::from_view(opened.view()) {
+            let row = MessageRow {
+                // The sender states this time, so it is capped at the time of arrival.
+                at: message.at.min(handle.stored.0),
+                handle,
+                own,
+                tlp: message.tlp,
+                kind: message.kind,
+                about: parse_optional_uuid(message.about.as_deref()),
+                about_version: message.about_version,
+                deadline: message.deadline,
+            };
+
             // Ignore receipts imported from another consortium, which would be attributed to the importing hub.
             if !(row.is_receipt() && came_by_transfer(&opened)) {
                 index.add_message(row);
@@ -199,4 +217,8 @@ impl AlertService {
 
 pub(crate) fn came_by_transfer(opened: &AuthorisedView) -> bool {
     opened.view().share().origin_proof.is_some()
+}
+
+pub(crate) fn parse_optional_uuid(text: Option<&str>) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(text?).ok()
 }

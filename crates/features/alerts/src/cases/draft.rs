@@ -13,7 +13,7 @@ use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::forms::{CaseForm, NoteForm};
 use super::identity::{ADDITION_TITLE, DESCRIPTION_REPORT, NOTE_TITLE, element_id, is_case, new_case_id, new_note_id};
@@ -45,12 +45,25 @@ struct InheritedLimits {
     holders: BTreeSet<HubId>,
 }
 
+/// The validated fields of a [`NoteForm`].
+struct ParsedNote<'f> {
+    text: &'f str,
+    about: ObjectUuid,
+    /// The object that is added to the case `about`.
+    object: Option<ObjectUuid>,
+    label: Option<Tlp>,
+    replaces: Option<ObjectUuid>,
+    /// The current version of the note `replaces`.
+    earlier: Option<TimelineEntry>,
+}
+
 impl AlertService {
     /// Drafts a new case, which goes to the named hubs only.
     pub fn draft_case(&self, form: &CaseForm) -> Result<PublishDraft, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
         let title = form.title.trim();
         let description = form.description.trim();
+
         parser.required("title", Some(title).filter(|title| !title.is_empty()));
         check_text(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
         if title.contains(['\n', '\r']) {
@@ -59,23 +72,32 @@ impl AlertService {
         check_text(&mut parser.faults, "description", description, TEXT_CHARS_MAX);
         let label = parser.label(&form.label);
         let tlp = parser.required("label", label).unwrap_or(Tlp::Red);
+
         let hubs = self.address(&form.to, &[], &mut parser.faults).to;
         if hubs.is_empty() {
             parser.faults.add("to", "name at least one other hub");
         }
         parser.faults.into_result()?;
+
+        // The hubs tag keeps the case among its participants in later releases too.
         let participants = hubs.iter().copied().chain([self.hub.id()]).collect();
-        let tags = [tlp.label().to_lowercase(), CASE_TAG.to_owned(), hubs_tag(&participants)].into_iter();
-        let tags = tags.chain(form.exercise.then(|| "exercise:cresset".to_owned()));
-        let report = (!description.is_empty()).then(|| json!({ "name": DESCRIPTION_REPORT, "content": description }));
+        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), hubs_tag(&participants)];
+        if form.exercise {
+            tags.push("exercise:cresset".to_owned());
+        }
+        let mut reports = Vec::new();
+        if !description.is_empty() {
+            reports.push(json!({ "name": DESCRIPTION_REPORT, "content": description }));
+        }
+
         let event = json!({
             "uuid": new_case_id().hyphenated(),
             "info": title,
             "date": time(self.now()).get(.."2027-01-15".len()),
             "analysis": ONGOING,
             "published": true,
-            "Tag": Vec::from_iter(tags.map(|name| json!({ "name": name }))),
-            "EventReport": Vec::from_iter(report),
+            "Tag": Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))),
+            "EventReport": reports,
         });
         Ok(self.addressed_draft(&event, &hubs))
     }
@@ -83,16 +105,75 @@ impl AlertService {
     /// Drafts a note, or an addition to a case. It is marked at least as strictly as each object that it names, can go only to the
     /// hubs that are known to hold them all, and is withdrawn with any of them.
     pub fn draft_note(&self, reader: &Reader<'_>, form: &NoteForm) -> Result<PublishDraft, AlertError> {
+        let note = self.parse_note_form(reader, form)?;
+
+        let subject = open(reader, "about", &note.about)?;
+        let InheritedLimits { mut marking, mut holders } = self.inherited("about", &subject, note.text)?;
+        let mut inputs = vec![subject.handle().as_input()];
+        let mut part_markings = Vec::from_iter(subject.view().units().markings().cloned());
+
+        // An addition to a case also inherits the limits of the added object.
+        if let Some(object) = &note.object {
+            let added = open(reader, "object", object)?;
+            let limits = self.inherited("object", &added, note.text)?;
+            marking = marking.merge(&limits.marking);
+            holders.retain(|hub| limits.holders.contains(hub));
+            inputs.push(added.handle().as_input());
+            part_markings.extend(added.view().units().markings().cloned());
+        }
+        if note.label.is_some_and(|label| label < marking.tlp) {
+            return Err(FieldErrors::of("label", format!("is weaker than the inherited {}", marking.tlp)).into());
+        }
+
+        let recipients = self.select_note_recipients(&note, &marking, holders)?;
+        let id = note.replaces.unwrap_or_else(|| new_note_id(&note.about));
+        let (created, default_label) = match &note.earlier {
+            Some(earlier) => (earlier.at, earlier.tlp),
+            None => (self.now(), Tlp::Clear),
+        };
+        let label = note.label.unwrap_or(default_label);
+
+        // The marking lists the recipients, and those of TLP:RED must not learn of each other.
+        let mut listed_hubs = recipients.clone();
+        listed_hubs.insert(self.hub.id());
+        listed_hubs.retain(|hub| allows_hub(&marking, hub));
+        let reveals_recipients = recipients.len() > 1 && marking.releasable_to_hubs.as_ref() != Some(&listed_hubs);
+        if marking.tlp.max(label) == Tlp::Red && reveals_recipients {
+            let field = if note.object.is_some() { "object" } else { "about" };
+            let reason = "a TLP:RED note would name its several recipients to each other; send a request";
+            return Err(FieldErrors::of(field, reason).into());
+        }
+        self.check_label_confirmed(&note, &marking, &part_markings)?;
+
+        let mut event = label_fields(&raised(&marking, label), &listed_hubs);
+        self.add_note_fields(&mut event, &note, &id, created);
+        let mut draft = self.addressed_draft(&event.into(), &recipients);
+        draft.query.derived_from = Some(inputs.into_iter().collect());
+        Ok(draft)
+    }
+
+    /// Validates the form of a note, and loads the note that it replaces, if any.
+    fn parse_note_form<'f>(&self, reader: &Reader<'_>, form: &'f NoteForm) -> Result<ParsedNote<'f>, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
         let text = form.text.trim();
         let about = parser.uuid("about", &form.about);
         let about = parser.required("about", about).unwrap_or(ObjectUuid([0; 16]));
-        let object = parser.uuid("object", &form.object);
+        let mut object = parser.uuid("object", &form.object);
         let replaces = parser.uuid("replaces", &form.replaces);
         let label = parser.label(&form.label);
-        let earlier = replaces.map(|id| self.replaced(reader, &about, &id)).transpose()?;
-        let added = earlier.as_ref().and_then(|entry| ObjectUuid::parse_hyphenated(&entry.object.as_ref()?.id).ok());
-        let object = object.or(added);
+
+        // The next version of an addition keeps its object, unless the form names another.
+        let mut earlier = None;
+        if let Some(id) = &replaces {
+            let entry = self.replaced(reader, &about, id)?;
+            if object.is_none()
+                && let Some(added) = &entry.object
+            {
+                object = ObjectUuid::parse_hyphenated(&added.id).ok();
+            }
+            earlier = Some(entry);
+        }
+
         check_text(&mut parser.faults, "text", text, TEXT_CHARS_MAX);
         if text.is_empty() && object.is_none() && parser.faults.reason("object").is_none() {
             parser.faults.add("text", if is_case(&about) { "write a note, or name an object" } else { "is required" });
@@ -102,28 +183,26 @@ impl AlertService {
         }
         parser.faults.into_result()?;
 
-        let subject = open(reader, "about", &about)?;
-        let InheritedLimits { mut marking, mut holders } = self.inherited("about", &subject, text)?;
-        let mut inputs = vec![subject.handle().as_input()];
-        let mut parts = Vec::from_iter(subject.view().units().markings().cloned());
-        if let Some(object) = &object {
-            let added = open(reader, "object", object)?;
-            let limits = self.inherited("object", &added, text)?;
-            marking = marking.merge(&limits.marking);
-            holders.retain(|hub| limits.holders.contains(hub));
-            inputs.push(added.handle().as_input());
-            parts.extend(added.view().units().markings().cloned());
+        Ok(ParsedNote { text, about, object, label, replaces, earlier })
+    }
+
+    /// Narrows `holders` to the hubs that may get the note. Fails if none is left.
+    fn select_note_recipients(
+        &self,
+        note: &ParsedNote<'_>,
+        marking: &Marking,
+        mut holders: BTreeSet<HubId>,
+    ) -> Result<BTreeSet<HubId>, AlertError> {
+        holders.retain(|hub| allows_hub(marking, hub));
+
+        // A new version goes no further than the note that it replaces.
+        if let Some(id) = &note.replaces {
+            let earlier_recipients = self.publisher.holders(id, None)?;
+            holders.retain(|hub| earlier_recipients.contains_key(hub));
         }
-        if label.is_some_and(|label| label < marking.tlp) {
-            return Err(FieldErrors::of("label", format!("is weaker than the inherited {}", marking.tlp)).into());
-        }
-        holders.retain(|hub| marking.releasable_to_hubs.as_ref().is_none_or(|allowed| allowed.contains(hub)));
-        if let Some(id) = &replaces {
-            let reached = self.publisher.holders(id, None)?;
-            holders.retain(|hub| reached.contains_key(hub));
-        }
+
         if holders.is_empty() {
-            let (field, reason) = match object {
+            let (field, reason) = match note.object {
                 Some(_) => {
                     ("object", "no other hub of the case is known to hold it; its hub has to share it with them")
                 }
@@ -131,25 +210,21 @@ impl AlertService {
             };
             return Err(FieldErrors::of(field, reason).into());
         }
-        let id = replaces.unwrap_or_else(|| new_note_id(&about));
-        let created = earlier.as_ref().map_or_else(|| self.now(), |entry| entry.at);
+        Ok(holders)
+    }
 
-        let mut allowed = holders.clone();
-        allowed.insert(self.hub.id());
-        allowed.retain(|hub| marking.releasable_to_hubs.as_ref().is_none_or(|named| named.contains(hub)));
-        let chosen = label.or(earlier.map(|entry| entry.tlp)).unwrap_or(Tlp::Clear);
-        // The marking lists the recipients, and those of TLP:RED must not learn of each other.
-        if marking.tlp.max(chosen) == Tlp::Red
-            && holders.len() > 1
-            && marking.releasable_to_hubs.as_ref() != Some(&allowed)
-        {
-            let reason = "a TLP:RED note would name its several recipients to each other; send a request";
-            return Err(FieldErrors::of(if object.is_some() { "object" } else { "about" }, reason).into());
+    /// Requires an explicit label if the note's text could quote a part that is marked more strictly than the note.
+    fn check_label_confirmed(
+        &self,
+        note: &ParsedNote<'_>,
+        marking: &Marking,
+        parts: &[Marking],
+    ) -> Result<(), AlertError> {
+        if note.text.is_empty() || note.label.is_some() {
+            return Ok(());
         }
-        if !text.is_empty()
-            && label.is_none()
-            && parts.iter().any(|part| is_stricter(part, &marking, UnixSeconds(self.now())))
-        {
+
+        if parts.iter().any(|part| is_stricter(part, marking, UnixSeconds(self.now()))) {
             let reason = format!(
                 "the object has parts that the recipients may not have; choose {} or a stricter label to confirm that the \
                  text quotes none",
@@ -157,36 +232,45 @@ impl AlertService {
             );
             return Err(FieldErrors::of("label", reason).into());
         }
-        let marking = raised(&marking, chosen);
-        let mut event = label_fields(&marking, &allowed);
-        let element = |number: u8, fields: &[(&str, &str)]| {
-            let id = element_id(&id, number).hyphenated();
-            let about = about.hyphenated();
-            let [created, modified] = [created, self.now()].map(misp_time);
-            let common = [
-                ("uuid", id.as_str()),
-                ("object_uuid", &about),
-                ("object_type", "Event"),
-                ("created", &created),
-                ("modified", &modified),
-            ];
-            Value::Array(vec![common.iter().chain(fields).copied().collect()])
-        };
+        Ok(())
+    }
+
+    /// Fills a MISP event with a note: a `Note` element for its text, and a `Relationship` for an added object.
+    fn add_note_fields(&self, event: &mut Map<String, Value>, note: &ParsedNote<'_>, id: &ObjectUuid, created: u64) {
+        let title = if is_case(&note.about) { ADDITION_TITLE } else { NOTE_TITLE };
         event.insert("uuid".into(), id.hyphenated().into());
-        event.insert("info".into(), if is_case(&about) { ADDITION_TITLE } else { NOTE_TITLE }.into());
-        event.insert("extends_uuid".into(), about.hyphenated().into());
+        event.insert("info".into(), title.into());
+        event.insert("extends_uuid".into(), note.about.hyphenated().into());
         event.insert("published".into(), true.into());
-        if !text.is_empty() {
-            event.insert("Note".into(), element(1, &[("note", text)]));
+
+        if !note.text.is_empty() {
+            let element = self.build_annotation(element_id(id, 1), &note.about, created, &[("note", note.text)]);
+            event.insert("Note".into(), Value::Array(vec![element]));
         }
-        if let Some(object) = object.map(|object| object.hyphenated()) {
+
+        if let Some(object) = note.object {
+            let object = object.hyphenated();
             let link =
                 [("relationship_type", "includes"), ("related_object_type", "Event"), ("related_object_uuid", &object)];
-            event.insert("Relationship".into(), element(2, &link));
+            let element = self.build_annotation(element_id(id, 2), &note.about, created, &link);
+            event.insert("Relationship".into(), Value::Array(vec![element]));
         }
-        let mut draft = self.addressed_draft(&event.into(), &holders);
-        draft.query.derived_from = Some(inputs.into_iter().collect());
-        Ok(draft)
+    }
+
+    /// Builds a MISP annotation of the event `about`, with `fields` after those that all annotations have.
+    fn build_annotation(&self, id: ObjectUuid, about: &ObjectUuid, created: u64, fields: &[(&str, &str)]) -> Value {
+        let id = id.hyphenated();
+        let about = about.hyphenated();
+        let created = misp_time(created);
+        let modified = misp_time(self.now());
+        let common = [
+            ("uuid", id.as_str()),
+            ("object_uuid", &about),
+            ("object_type", "Event"),
+            ("created", &created),
+            ("modified", &modified),
+        ];
+        common.iter().chain(fields).copied().collect()
     }
 
     fn addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
@@ -195,34 +279,43 @@ impl AlertService {
         PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
     }
 
-    /// A text may quote any part of the object, so it is marked like the strictest one, and goes only to the hubs that have that.
-    fn inherited(&self, field: &str, shown: &AuthorisedView, text: &str) -> Result<InheritedLimits, AlertError> {
-        let handle = shown.handle();
-        let units = shown.view().units();
+    /// Works out the marking and the possible recipients that a note inherits from `object`. Errors name the form's
+    /// `field`.
+    ///
+    /// A text may quote any part of the object, so it is marked like the strictest one, and goes only to the hubs
+    /// that have that.
+    fn inherited(&self, field: &str, object: &AuthorisedView, text: &str) -> Result<InheritedLimits, AlertError> {
+        let handle = object.handle();
+        let units = object.view().units();
         let container = units.first().ok_or_else(|| absent(field))?.marking.clone();
-        let visible = shown.grant().strictest_tlp();
+        let visible_tlp = object.grant().strictest_tlp();
+
+        // Each holder comes with the strictest label that it has. Only the publisher knows that exactly.
         let mut holders = if self.is_published_here(handle) {
             self.publisher.holders(&handle.object.uuid, None)?
         } else {
             let hubs = self.publisher.fellow_holders(&handle.object.uuid).map_err(ServiceError::from)?;
-            if shown.grant().is_anonymous() && hubs.len() < 2 {
+            if object.grant().is_anonymous() && hubs.len() < 2 {
                 return Err(FieldErrors::of(field, "the only recipient would be its source, which is withheld").into());
             }
-            hubs.into_iter().map(|hub| (hub, visible)).collect()
+            hubs.into_iter().map(|hub| (hub, visible_tlp)).collect()
         };
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
+
         // A label above what the author sees would reveal that hidden parts exist.
-        let quoted = if text.is_empty() { container.tlp } else { visible };
-        let tlp = holders.values().map(|tlp| quoted.min(*tlp)).max().unwrap_or(container.tlp);
-        let holders = holders.into_iter().filter(|(_, held)| *held >= tlp).map(|(hub, _)| hub).collect();
+        let quotable_tlp = if text.is_empty() { container.tlp } else { visible_tlp };
+        let tlp = holders.values().map(|tlp| quotable_tlp.min(*tlp)).max().unwrap_or(container.tlp);
+        let holders = holders.into_iter().filter(|(_, held_tlp)| *held_tlp >= tlp).map(|(hub, _)| hub).collect();
         Ok(InheritedLimits { marking: raised(&container, tlp), holders })
     }
 
     /// The note that is to be replaced. The next version keeps its time, object, label and recipients.
     fn replaced(&self, reader: &Reader<'_>, about: &ObjectUuid, id: &ObjectUuid) -> Result<TimelineEntry, AlertError> {
-        let shown = reader.get(id).map_err(ServiceError::from)?.filter(|_| is_annotation_event(id));
-        let earlier = shown.map(|shown| entries(&self.hub, reader, about, &shown)).transpose()?.unwrap_or_default();
+        let earlier = match reader.get(id).map_err(ServiceError::from)? {
+            Some(note) if is_annotation_event(id) => entries(&self.hub, reader, about, &note)?,
+            _ => Vec::new(),
+        };
         match earlier.into_iter().next() {
             Some(entry) if entry.replaceable => Ok(entry),
             Some(_) => Err(FieldErrors::of("replaces", "only the hub that wrote a note can change it").into()),
@@ -232,19 +325,24 @@ impl AlertService {
 }
 
 fn open(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedView, AlertError> {
-    let shown = reader.get(id).map_err(ServiceError::from)?.ok_or_else(|| absent(field))?;
-    if shown.handle().is_reference() || is_annotation_event(id) {
+    let object = reader.get(id).map_err(ServiceError::from)?.ok_or_else(|| absent(field))?;
+    if object.handle().is_reference() || is_annotation_event(id) {
         return Err(FieldErrors::of(field, "is itself a note or a message; name the object that it is about").into());
     }
     // Who reads these depends on the victims in them, which a marking cannot pass on.
-    if shown.grant().kind() != ObjectKind::Intelligence {
+    if object.grant().kind() != ObjectKind::Intelligence {
         return Err(FieldErrors::of(field, "telemetry and victim notifications take no notes; send a request").into());
     }
-    Ok(shown)
+    Ok(object)
 }
 
 fn absent(field: &str) -> FieldErrors {
     FieldErrors::of(field, "there is no such object")
+}
+
+/// Whether the marking's list of permitted hubs, if it has one, includes `hub`.
+fn allows_hub(marking: &Marking, hub: &HubId) -> bool {
+    marking.releasable_to_hubs.as_ref().is_none_or(|allowed| allowed.contains(hub))
 }
 
 /// Whether a part of an object has a restriction that a note with this marking would not pass on.

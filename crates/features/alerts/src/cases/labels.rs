@@ -19,8 +19,31 @@ pub fn hubs_tag(hubs: &BTreeSet<HubId>) -> String {
 /// The fields that give an event `marking`, and keep it among `hubs` whatever recipients are chosen later.
 pub(super) fn label_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<String, Value> {
     let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned(), hubs_tag(hubs)];
-    tags.extend(marking.strip_attribution.then(|| "tlp:ex:chr".to_owned()));
-    tags.extend(marking.exercise.then(|| "exercise:cresset".to_owned()));
+    if marking.strip_attribution {
+        tags.push("tlp:ex:chr".to_owned());
+    }
+    if marking.exercise {
+        tags.push("exercise:cresset".to_owned());
+    }
+    tags.extend(format_condition_tags(marking));
+
+    let mut fields = Map::new();
+    fields.insert("Tag".into(), tags.iter().map(|name| json!({ "name": name })).collect());
+
+    // In MISP, distribution 4 is one sharing group, and 0 is the own organisation only.
+    if let Some(groups) = &marking.groups {
+        if let Some(group) = groups.first() {
+            fields.insert("distribution".into(), "4".into());
+            fields.insert("SharingGroup".into(), json!({ "uuid": ObjectUuid(group.0).hyphenated() }));
+        } else {
+            fields.insert("distribution".into(), "0".into());
+        }
+    }
+    fields
+}
+
+/// Writes the marking's limits on recipients, time and use as `cresset:` tags.
+fn format_condition_tags(marking: &Marking) -> Vec<String> {
     let mut conditions = vec![
         ("releasable-to", marking.releasable_to.as_ref().map(list).unwrap_or_default()),
         ("not-releasable-to", list(&marking.not_releasable_to)),
@@ -28,26 +51,16 @@ pub(super) fn label_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<Str
         ("not-before", marking.not_before.map(|end| time(end.0)).unwrap_or_default()),
         ("destroy-by", marking.destroy_by.map(|limit| time(limit.0)).unwrap_or_default()),
     ];
+
     // Consent to private matching and a copyright notice concern only the object's own content.
     let purposes = marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
     let licences = marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
     conditions.extend(purposes.map(|term| ("purpose", term.clone())));
     conditions.extend(licences.map(|term| ("licence", term.clone())));
     conditions.extend(marking.lawful_bases.iter().map(|term| ("lawful-basis", term.clone())));
-    conditions.retain(|(_, value)| !value.is_empty());
-    tags.extend(conditions.iter().map(|(predicate, value)| format!("cresset:{predicate}=\"{value}\"")));
 
-    let mut fields = Map::new();
-    fields.insert("Tag".into(), tags.iter().map(|name| json!({ "name": name })).collect());
-    match marking.groups.as_ref().map(BTreeSet::first) {
-        None => {}
-        Some(None) => fields.extend([("distribution".into(), "0".into())]),
-        Some(Some(group)) => fields.extend([
-            ("distribution".into(), "4".into()),
-            ("SharingGroup".into(), json!({ "uuid": ObjectUuid(group.0).hyphenated() })),
-        ]),
-    }
-    fields
+    conditions.retain(|(_, value)| !value.is_empty());
+    conditions.iter().map(|(predicate, value)| format!("cresset:{predicate}=\"{value}\"")).collect()
 }
 
 fn list<T: ToString>(items: &BTreeSet<T>) -> String {

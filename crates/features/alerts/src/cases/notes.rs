@@ -29,20 +29,24 @@ pub fn notes(hub: &HubInfo, reader: &Reader<'_>, about: &ObjectUuid) -> Result<O
     if visible(reader, about)?.is_none() {
         return Ok(None);
     }
+
     let mut events = annotations(reader, about)?;
-    events.sort_by_key(|it| Reverse((it.handle.stored, it.handle.object.index)));
+    events.sort_by_key(|event| Reverse((event.handle.stored, event.handle.object.index)));
+
+    // Read the newest first, with a limit for each hub, so that one hub cannot displace the notes of the others.
     let mut notes = Vec::new();
-    let mut counts = BTreeMap::<HubId, usize>::new();
+    let mut count_by_hub = BTreeMap::<HubId, usize>::new();
     for event in events {
-        let count = counts.entry(event.handle.origin).or_default();
+        let count = count_by_hub.entry(event.handle.origin).or_default();
         if *count <= ENTRIES_MAX
-            && let Some(shown) = reader.open(&event.handle)?
+            && let Some(opened) = reader.open(&event.handle)?
         {
-            let entries = entries(hub, reader, about, &shown)?;
+            let entries = entries(hub, reader, about, &opened)?;
             *count += entries.len();
             notes.extend(entries.into_iter().rev());
         }
     }
+
     notes.reverse();
     let more = keep_newest(&mut notes);
     Ok(Some(NoteList { notes, more }))
@@ -56,11 +60,13 @@ pub fn has_red_notes(reader: &Reader<'_>, about: &ObjectUuid) -> Result<bool, Se
 /// The object that `note` is about. `None` if the reader may not see that object, or if `note` is not a single note or addition.
 pub fn annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Result<Option<ObjectUuid>, ServiceError> {
     let id = note.handle().object.uuid;
-    let Some(event) = is_annotation_event(&id).then(|| event_of(note)).flatten().filter(is_single) else {
+    if !is_annotation_event(&id) {
         return Ok(None);
-    };
-    let named =
-        members(&event, "Note").chain(members(&event, "Relationship")).find_map(|it| uuid_at(it, "object_uuid"));
+    }
+    let Some(event) = event_of(note).filter(is_single) else { return Ok(None) };
+
+    let mut elements = members(&event, "Note").chain(members(&event, "Relationship"));
+    let named = elements.find_map(|element| uuid_at(element, "object_uuid"));
     let about = named.filter(|about| !is_annotation_event(about) && annotation_events(Some(about)).contains(&id));
     let Some(about) = about else { return Ok(None) };
     Ok(visible(reader, &about)?.map(|_| about))
@@ -74,10 +80,12 @@ pub(super) fn keep_newest(timeline: &mut Vec<TimelineEntry>) -> bool {
     if timeline.len() <= ENTRIES_MAX {
         return false;
     }
+
     let mut counts = BTreeMap::<HubName, usize>::new();
     timeline.iter().for_each(|entry| *counts.entry(entry.from.clone()).or_default() += 1);
     let fits = |share: &usize| counts.values().map(|count| count.min(share)).sum::<usize>() <= ENTRIES_MAX;
     let share = (1..=ENTRIES_MAX).rev().find(fits).unwrap_or(1);
+
     timeline.retain(|entry| {
         counts.get_mut(&entry.from).is_some_and(|left| {
             *left -= 1;
@@ -101,12 +109,12 @@ pub(super) fn visible(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Vis
 }
 
 /// The visible fields of a MISP event.
-pub(super) fn event_of(shown: &AuthorisedView) -> Option<Value> {
-    let handle = shown.handle();
+pub(super) fn event_of(opened: &AuthorisedView) -> Option<Value> {
+    let handle = opened.handle();
     if handle.media_type() != Some(MISP_MEDIA_TYPE) || handle.units > UNITS_MAX {
         return None;
     }
-    let mut document: Value = serde_json::from_slice(&cresset_interop::rebuild(shown.view()).ok()?).ok()?;
+    let mut document: Value = serde_json::from_slice(&cresset_interop::rebuild(opened.view()).ok()?).ok()?;
     Some(document.get_mut("Event").map(Value::take).unwrap_or(document))
 }
 
@@ -128,13 +136,14 @@ pub(super) fn entries(
     hub: &HubInfo,
     reader: &Reader<'_>,
     about: &ObjectUuid,
-    shown: &AuthorisedView,
+    opened: &AuthorisedView,
 ) -> Result<Vec<TimelineEntry>, ServiceError> {
-    let Some(event) = event_of(shown) else { return Ok(Vec::new()) };
-    let handle = shown.handle();
-    let grant = shown.grant();
-    let own = handle.origin == hub.id() && !came_by_transfer(shown);
-    let entry = |element: &Value, text: &str, object: Option<LinkedObject>| TimelineEntry {
+    let Some(event) = event_of(opened) else { return Ok(Vec::new()) };
+    let handle = opened.handle();
+    let grant = opened.grant();
+    let own = handle.origin == hub.id() && !came_by_transfer(opened);
+
+    let build_entry = |element: &Value, text: &str, object: Option<LinkedObject>| TimelineEntry {
         id: handle.object.uuid.hyphenated(),
         kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
         from: publisher(hub, handle, grant),
@@ -147,16 +156,25 @@ pub(super) fn entries(
         text: text.to_owned(),
         object,
     };
+
     let is_about = |element: &&Value| uuid_at(element, "object_uuid").as_ref() == Some(about);
     let mut notes = members(&event, "Note").filter(is_about).filter(|note| !text_at(note, "note").is_empty());
     let mut entries = Vec::new();
-    for link in members(&event, "Relationship").filter(|link| is_case(about) && is_about(link)).take(ENTRIES_MAX) {
-        let comment = if is_single(&event) { notes.next() } else { None };
-        let object = uuid_at(link, "related_object_uuid").map(|id| linked(hub, reader, &id)).transpose()?.flatten();
-        let text = comment.map_or("", |note| text_at(note, "note"));
-        entries.extend(object.map(|object| entry(link, text, Some(object))));
+
+    // In a case, each relationship adds an object. If the reader may not see the object, its comment is hidden too.
+    if is_case(about) {
+        for link in members(&event, "Relationship").filter(is_about).take(ENTRIES_MAX) {
+            let comment = if is_single(&event) { notes.next() } else { None };
+            let Some(object_id) = uuid_at(link, "related_object_uuid") else { continue };
+            let Some(object) = linked(hub, reader, &object_id)? else { continue };
+            let text = comment.map(|note| text_at(note, "note")).unwrap_or_default();
+            entries.push(build_entry(link, text, Some(object)));
+        }
     }
-    entries.extend(notes.take(ENTRIES_MAX).map(|note| entry(note, text_at(note, "note"), None)));
+
+    for note in notes.take(ENTRIES_MAX) {
+        entries.push(build_entry(note, text_at(note, "note"), None));
+    }
     Ok(entries)
 }
 
@@ -167,12 +185,14 @@ fn is_single(event: &Value) -> bool {
 
 fn linked(hub: &HubInfo, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<LinkedObject>, ServiceError> {
     let Some(VisibleObject { handle, grant }) = visible(reader, id)? else { return Ok(None) };
+
     // Opening TLP:RED is logged and needs an explicit request, so such an object is listed without its title.
-    let quiet = reader.for_related_objects();
-    let title = match quiet.visibility(&handle)?.grant() {
-        Some(open) => quiet.describe(&handle, &open)?.title.unwrap_or_default().to_owned(),
+    let reader_without_red = reader.for_related_objects();
+    let title = match reader_without_red.visibility(&handle)?.grant() {
+        Some(title_grant) => reader_without_red.describe(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
         None => String::new(),
     };
+
     let from = publisher(hub, &handle, &grant);
     Ok(Some(LinkedObject {
         id: id.hyphenated(),

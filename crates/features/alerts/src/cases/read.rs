@@ -39,27 +39,34 @@ impl Default for CaseFilter {
 }
 
 impl AlertService {
-    /// The cases that the reader sees. No TLP:RED is read.
+    /// Lists the cases that the reader sees, the most recently changed first. No TLP:RED is read.
     pub fn cases(&self, reader: &Reader<'_>, filter: &CaseFilter) -> Result<CaseList, ServiceError> {
         let query = Query { uuids: all_cases(), ..Query::default() };
-        let mut listed = Vec::new();
+        let mut candidates = Vec::new();
         for case in reader.list(&query) {
             let case = case?;
             if is_case(&case.handle.object.uuid) && case.handle.media_type() == Some(MISP_MEDIA_TYPE) {
-                listed.push((updated(reader, &case)?, case));
+                candidates.push((updated(reader, &case)?, case));
             }
         }
-        listed.sort_by_key(|(updated, _)| Reverse(*updated));
+        candidates.sort_by_key(|(updated, _)| Reverse(*updated));
+
+        // Read one case beyond the limit, to learn whether there are more.
         let limit = filter.limit.min(CASES_MAX);
-        let quiet = reader.for_related_objects();
+        let reader_without_red = reader.for_related_objects();
         let mut cases = Vec::new();
-        for (updated, case) in listed {
-            let event = quiet.open(&case.handle)?.and_then(|shown| event_of(&shown)).unwrap_or_default();
-            cases.extend(Some(self.case_entry(&case, &event, updated)).filter(|case| !(filter.open && case.closed)));
+        for (updated, case) in candidates {
+            let event = reader_without_red.open(&case.handle)?.and_then(|opened| event_of(&opened)).unwrap_or_default();
+            let entry = self.case_entry(&case, &event, updated);
+            if filter.open && entry.closed {
+                continue;
+            }
+            cases.push(entry);
             if cases.len() > limit {
                 break;
             }
         }
+
         let more = cases.len() > limit;
         cases.truncate(limit);
         Ok(CaseList { cases, more })
@@ -67,25 +74,39 @@ impl AlertService {
 
     /// One case with its time line; `None` if it is absent or hidden. Reading TLP:RED is logged.
     pub fn case(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<CaseDetail>, ServiceError> {
-        let Some(shown) = is_case(id).then(|| reader.get(id)).transpose()?.flatten() else { return Ok(None) };
-        let Some(event) = event_of(&shown) else { return Ok(None) };
+        if !is_case(id) {
+            return Ok(None);
+        }
+        let Some(opened) = reader.get(id)? else { return Ok(None) };
+        let Some(event) = event_of(&opened) else { return Ok(None) };
+
+        // Begin with the notes, additions and messages on the case itself.
         let Some(NoteList { notes: mut timeline, mut more }) = self.notes(reader, id)? else { return Ok(None) };
         let objects = Vec::from_iter(timeline.iter().filter_map(|entry| entry.object.clone()));
-        timeline.extend(self.thread(reader, id)?.into_iter().filter_map(|message| of_message(message, None)));
+        timeline.extend(self.read_message_entries(reader, id, None)?);
+
+        // Then add those on each of its objects, trimming as we go to bound the memory.
         let mut seen = BTreeSet::new();
-        for object in objects.iter().filter(|object| seen.insert(object.id.clone())) {
+        for object in &objects {
+            if !seen.insert(&object.id) {
+                continue;
+            }
             let Ok(about) = ObjectUuid::parse_hyphenated(&object.id) else { continue };
+
             // A case that is added to another is only named there.
             if !is_case(&about) {
-                let notes = self.notes(reader, &about)?.into_iter().flat_map(|list| list.notes);
-                timeline.extend(notes.map(|note| TimelineEntry { object: Some(object.clone()), ..note }));
-                let messages = self.thread(reader, &about)?;
-                timeline.extend(messages.into_iter().filter_map(|message| of_message(message, Some(object))));
+                if let Some(list) = self.notes(reader, &about)? {
+                    for note in list.notes {
+                        timeline.push(TimelineEntry { object: Some(object.clone()), ..note });
+                    }
+                }
+                timeline.extend(self.read_message_entries(reader, &about, Some(object))?);
             }
             more |= keep_newest(&mut timeline);
         }
         more |= keep_newest(&mut timeline);
-        let case = VisibleObject { handle: shown.handle().clone(), grant: shown.grant().clone() };
+
+        let case = VisibleObject { handle: opened.handle().clone(), grant: opened.grant().clone() };
         let report = members(&event, "EventReport").find(|report| text_at(report, "name") == DESCRIPTION_REPORT);
         Ok(Some(CaseDetail {
             case: self.case_entry(&case, &event, updated(reader, &case)?),
@@ -93,6 +114,17 @@ impl AlertService {
             timeline,
             more,
         }))
+    }
+
+    /// Reads the messages about a case, or about one `object` in it, as entries of its time line.
+    fn read_message_entries(
+        &self,
+        reader: &Reader<'_>,
+        about: &ObjectUuid,
+        object: Option<&LinkedObject>,
+    ) -> Result<Vec<TimelineEntry>, ServiceError> {
+        let messages = self.thread(reader, about)?;
+        Ok(messages.into_iter().filter_map(|message| of_message(message, object)).collect())
     }
 
     /// The notes on an object; see [`notes`].
@@ -119,6 +151,8 @@ fn updated(reader: &Reader<'_>, case: &VisibleObject) -> Result<u64, ServiceErro
     Ok(additions.iter().map(|addition| addition.handle.stored.0).fold(case.handle.stored.0, u64::max))
 }
 
+/// Converts a message to an entry of a time line. Returns `None` for receipts, acknowledgements and unopened
+/// messages.
 fn of_message(entry: MessageEntry, object: Option<&LinkedObject>) -> Option<TimelineEntry> {
     let message = entry.message?;
     let kind = match entry.kind {
@@ -127,6 +161,7 @@ fn of_message(entry: MessageEntry, object: Option<&LinkedObject>) -> Option<Time
         MessageKind::FalsePositive => TimelineEntryKind::FalsePositive,
         MessageKind::Receipt | MessageKind::Acknowledgement => return None,
     };
+
     Some(TimelineEntry {
         id: entry.id,
         kind,

@@ -39,23 +39,20 @@ pub const EXAMPLES: &[&str] = &[
     "cresset note add 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"Sinkholed since Monday\"",
 ];
 
-/// Runs `cresset alert`.
+/// Runs `cresset alert`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
-    let filter =
-        |open: bool, limit: usize| QueryStringBuilder::default().with("open", Some(open)).with("limit", Some(limit));
-    let send = |kind, form: MessageForm| {
-        output.finish(&client.post(MESSAGES, &form)?, |sent| text::sent(text::message_name(kind), sent))
-    };
-    let post = |kind, about: Option<&String>, arguments| send(kind, message_form(kind, about, arguments));
     match command {
         AlertCommand::Send(arguments) => {
-            output.finish(&client.post(ALERTS, &alert_form(arguments)?)?, |sent| text::sent("Alert", sent))
+            let sent = client.post(ALERTS, &alert_form(arguments)?)?;
+            output.finish(&sent, |sent| text::sent("Alert", sent))
         }
         AlertCommand::List { open, limit } => {
-            output.finish(&client.get_with(ALERTS, filter(*open, *limit))?, text::list)
+            let alerts = client.get_with(ALERTS, build_filter_query(*open, *limit))?;
+            output.finish(&alerts, text::list)
         }
         AlertCommand::Show { id } => output.finish(&client.get(&path(id, ""))?, text::detail),
         AlertCommand::Ack { id } => output.finish(&client.post(&path(id, "/acknowledge"), &())?, text::acknowledged),
+
         AlertCommand::Update(arguments) => {
             let sent = client.post(&path(&arguments.id, "/update"), &update_form(arguments)?)?;
             output.finish(&sent, |sent| text::sent("Update of alert", sent))
@@ -64,6 +61,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             let sent = client.post(&path(id, "/clear"), &ClearForm { note: stated(note) })?;
             output.finish(&sent, |sent| text::sent("All-clear for alert", sent))
         }
+
         AlertCommand::EarlyWarning { id, send, title, description, note } => {
             let form = EarlyWarningForm { title: stated(title), description: stated(description), note: stated(note) };
             if *send {
@@ -72,20 +70,37 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
                 output.finish(&client.post(&path(id, "/early-warning/draft"), &form)?, text::draft)
             }
         }
-        AlertCommand::Ask { about, message } => post(MessageKind::Request, about.as_ref(), message),
-        AlertCommand::Answer { request, message, all_holders } => {
-            let form = message_form(MessageKind::Answer, Some(request), message);
-            send(MessageKind::Answer, MessageForm { all_holders: *all_holders, ..form })
+
+        AlertCommand::Ask { about, message } => {
+            let form = message_form(MessageKind::Request, about.as_ref(), message);
+            send_message(client, MessageKind::Request, &form, output)
         }
-        AlertCommand::FalsePositive { object, message } => post(MessageKind::FalsePositive, Some(object), message),
+        AlertCommand::Answer { request, message, all_holders } => {
+            let mut form = message_form(MessageKind::Answer, Some(request), message);
+            form.all_holders = *all_holders;
+            send_message(client, MessageKind::Answer, &form, output)
+        }
+        AlertCommand::FalsePositive { object, message } => {
+            let form = message_form(MessageKind::FalsePositive, Some(object), message);
+            send_message(client, MessageKind::FalsePositive, &form, output)
+        }
         AlertCommand::Messages { about, open, limit } => {
             let (path, query) = match about {
                 Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
-                None => (MESSAGES.to_owned(), filter(*open, *limit)),
+                None => (MESSAGES.to_owned(), build_filter_query(*open, *limit)),
             };
             output.finish(&client.get_with(&path, query)?, text::messages)
         }
     }
+}
+
+fn build_filter_query(open: bool, limit: usize) -> QueryStringBuilder {
+    QueryStringBuilder::default().with("open", Some(open)).with("limit", Some(limit))
+}
+
+fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, output: Output) -> CommandResult {
+    let sent = client.post(MESSAGES, form)?;
+    output.finish(&sent, |sent| text::sent(text::message_name(kind), sent))
 }
 
 fn path(id: &str, action: &str) -> String {

@@ -52,32 +52,53 @@ pub(super) fn list(list: &AlertList) -> String {
     out + &list.escalations.iter().map(escalation).collect::<String>()
 }
 
+/// Formats an alert for the terminal: its facts and content, its recipients' receipts, and the messages about it.
 pub(super) fn detail(detail: &AlertDetail) -> String {
     let AlertDetail { entry, receipts, early_warnings, deliveries, messages } = detail;
+
     let mut facts = Table::new(2);
     facts.row(["id", &format!("{}, version {}", entry.id, entry.version)]);
     facts.row(["from", &format!("{} {}, {}", country(&entry.from), entry.from.domain, time(entry.stored))]);
     facts.row(["state", state(entry)]);
-    entry.acknowledged.iter().for_each(|at| facts.row(["acknowledged", &time(*at)]));
+    if let Some(at) = entry.acknowledged {
+        facts.row(["acknowledged", &time(at)]);
+    }
     for warning in early_warnings {
         let from = country(&warning.from);
         facts.row(["early warning", &format!("{} by {from}, {}", warning.id, time(warning.stored))]);
     }
-    deliveries
-        .iter()
-        .for_each(|delivery| facts.row(["delivered", &format!("{}, {}", delivery.channel, time(delivery.at))]));
-    let mut out = entry.alert.as_ref().map_or_else(|| facts.render(), |alert| content(alert, facts.clone()));
-    if !receipts.is_empty() {
-        let mut table = Table::headed(0, &["hub", "received", "acknowledged"]);
-        for AlertRecipientStatus { hub, received, acknowledged, overdue, .. } in receipts {
-            let when = |at: &Option<u64>, otherwise: &str| at.map_or(otherwise.to_owned(), time);
-            let missing = if *overdue { "OVERDUE" } else { "not yet" };
-            table.row([country(hub), &when(received, "not yet"), &when(acknowledged, missing)]);
-        }
-        out +=
-            &format!("\n{}{}", table.render(), receipts.iter().filter(|it| it.overdue).map(call).collect::<String>());
+    for delivery in deliveries {
+        facts.row(["delivered", &format!("{}, {}", delivery.channel, time(delivery.at))]);
     }
-    out + &messages.iter().map(|entry| format!("\n{}", message(entry))).collect::<String>()
+
+    let mut out = match &entry.alert {
+        Some(alert) => content(alert, facts),
+        None => facts.render(),
+    };
+    if !receipts.is_empty() {
+        out += &format_receipts(receipts);
+    }
+    for message_entry in messages {
+        out += &format!("\n{}", message(message_entry));
+    }
+    out
+}
+
+/// Formats a table of the recipients, followed by whom to call at those that are overdue.
+fn format_receipts(receipts: &[AlertRecipientStatus]) -> String {
+    let mut table = Table::headed(0, &["hub", "received", "acknowledged"]);
+    for receipt in receipts {
+        let received = receipt.received.map_or("not yet".to_owned(), time);
+        let acknowledged = match receipt.acknowledged {
+            Some(at) => time(at),
+            None if receipt.overdue => "OVERDUE".to_owned(),
+            None => "not yet".to_owned(),
+        };
+        table.row([country(&receipt.hub), &received, &acknowledged]);
+    }
+
+    let contacts: String = receipts.iter().filter(|receipt| receipt.overdue).map(call).collect();
+    format!("\n{}{}", table.render(), contacts)
 }
 
 pub(super) fn draft(draft: &EarlyWarningDraft) -> String {
@@ -116,36 +137,49 @@ fn message(entry: &MessageEntry) -> String {
     let from = country(&entry.from);
     let mut out = format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, time(entry.stored), entry.tlp);
     out.extend(entry.about.as_ref().map(|about| format!("  about {about}\n")));
-    out.extend(entry.message.as_ref().and_then(|it| it.unit.as_ref()).map(|unit| format!("  unit {}\n", clean(unit))));
+    out.extend(
+        entry
+            .message
+            .as_ref()
+            .and_then(|content| content.unit.as_ref())
+            .map(|unit| format!("  unit {}\n", clean(unit))),
+    );
     let unopened = format!("(open it with `cresset alert messages {}`)", entry.id);
-    out + &paragraph(entry.message.as_ref().map_or(unopened.as_str(), |it| it.text.as_str()), 4)
+    out + &paragraph(entry.message.as_ref().map_or(unopened.as_str(), |content| content.text.as_str()), 4)
 }
 
+/// Formats an alert's heading, its non-empty fields as further rows of `facts`, and its texts.
 fn content(alert: &Alert, mut facts: Table) -> String {
-    let mut row = |name: &str, value: String| {
+    let mut add_row = |name: &str, value: String| {
         if !value.is_empty() {
             facts.row([name, &value]);
         }
     };
-    row("severity", format!("{}, {}", alert.severity, alert.kind));
-    row("aware", alert.aware_at.map(time).unwrap_or_default());
-    row("acknowledge by", alert.acknowledge_by.map(time).unwrap_or_default());
-    row("sectors", alert.sectors.join(", "));
-    row("countries", alert.countries.join(", "));
-    row("related", alert.related.join(", "));
-    row("source alert", alert.warns_of.clone().unwrap_or_default());
+
+    add_row("severity", format!("{}, {}", alert.severity, alert.kind));
+    add_row("aware", alert.aware_at.map(time).unwrap_or_default());
+    add_row("acknowledge by", alert.acknowledge_by.map(time).unwrap_or_default());
+    add_row("sectors", alert.sectors.join(", "));
+    add_row("countries", alert.countries.join(", "));
+    add_row("related", alert.related.join(", "));
+    add_row("source alert", alert.warns_of.clone().unwrap_or_default());
+
     if let Some(sensor) = &alert.sensor {
-        row("sensor", sensor.kind.clone());
-        row("asset", sensor.asset.clone());
-        if let Some((east, north)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
-            row("position", format!("latitude {north:.4}, longitude {east:.4}"));
+        add_row("sensor", sensor.kind.clone());
+        add_row("asset", sensor.asset.clone());
+        if let Some((longitude, latitude)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
+            add_row("position", format!("latitude {latitude:.4}, longitude {longitude:.4}"));
         }
-        row("imagery", sensor.imagery.join(", "));
+        add_row("imagery", sensor.imagery.join(", "));
     }
+
     let banner = if alert.exercise { BANNER } else { "" };
-    let mut out = format!("{banner}{}{}", paragraph(&format!("{}  {}", alert.tlp, headline(alert)), 0), facts.render());
+    let heading = paragraph(&format!("{}  {}", alert.tlp, headline(alert)), 0);
+    let mut out = format!("{banner}{}{}", heading, facts.render());
     for (name, text) in [("Description", &alert.description), ("Note", &alert.note)] {
-        out.extend((!text.is_empty()).then(|| format!("\n{name}\n{}", paragraph(text, 4))));
+        if !text.is_empty() {
+            out += &format!("\n{name}\n{}", paragraph(text, 4));
+        }
     }
     out
 }
