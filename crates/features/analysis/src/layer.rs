@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::profile::{OBJECTS_MAX, ProfileRequest, TechniqueUse, profile};
+use crate::profile::{EntityProfile, OBJECTS_MAX, ProfileRequest, TechniqueUse, profile};
 use crate::reference::NAMED_KINDS;
 
 /// The legend: a label and a colour each.
@@ -28,49 +28,74 @@ pub struct LayerRequest {
     pub domain: Option<String>,
 }
 
-/// Builds the layer. A technique's score is the number of objects that state it. It blocks.
+/// Builds the ATT&CK Navigator layer of an actor, malware or campaign. Blocks.
+///
+/// A technique's score is the number of objects that state it.
 pub fn layer(context: &GatewayContext, reader: &Reader<'_>, request: &LayerRequest) -> Result<Value, AnalysisError> {
     let topic = Some(request.topic.clone());
-    let found =
-        profile(context, reader, &ProfileRequest { topic, limit: Some(OBJECTS_MAX), ..ProfileRequest::default() })?;
-    let is_named = NAMED_KINDS.iter().any(|kind| kind.name() == found.kind);
-    let entity = found.entity.as_ref().filter(|_| is_named);
-    let entity =
-        entity.ok_or_else(|| QueryError::expected("topic", &request.topic, "an actor, malware or campaign"))?;
-    let mut domains = BTreeMap::<&str, Vec<&TechniqueUse>>::new();
-    entity.techniques().for_each(|technique| domains.entry(&technique.domain).or_default().push(technique));
-    let chosen = match &request.domain {
-        Some(domain) => domains.get_key_value(domain.as_str()),
-        None => domains.iter().rev().max_by_key(|(_, techniques)| techniques.len()),
+    let profile_request = ProfileRequest { topic, limit: Some(OBJECTS_MAX), ..ProfileRequest::default() };
+    let subject = profile(context, reader, &profile_request)?;
+
+    let uses_techniques = NAMED_KINDS.iter().any(|kind| kind.name() == subject.kind);
+    let entity = match &subject.entity {
+        Some(entity) if uses_techniques => entity,
+        _ => return Err(QueryError::expected("topic", &request.topic, "an actor, malware or campaign").into()),
     };
-    let (domain, techniques) = chosen.ok_or_else(|| match &request.domain {
-        Some(domain) if !domains.is_empty() => {
-            QueryError::expected("domain", domain, Vec::from_iter(domains.keys().copied()).join(" or "))
-        }
-        _ if !entity.candidates.is_empty() => {
-            QueryError::expected("topic", &request.topic, entity.candidates.join(" or "))
-        }
-        _ => QueryError::new("topic", "neither a catalogue nor an object that you may see gives it a technique"),
-    })?;
-    let entry = |technique: &&TechniqueUse| {
-        let (comment, colour) = match (entity.is_in_catalogue(technique), technique.objects) {
-            (true, 0) => CATALOGUED,
-            (true, _) => BOTH,
-            (false, _) => REPORTED,
-        };
-        json!({ "techniqueID": technique.id, "score": technique.objects, "color": colour, "comment": comment, "enabled": true })
-    };
-    let tlp = found.objects.iter().map(|object| object.tlp).max().unwrap_or(Tlp::Clear).label();
+    let domain = select_domain(entity, request)?;
+    let techniques = entity.techniques().filter(|technique| technique.domain == domain);
+    let entries = Vec::from_iter(techniques.map(|technique| build_layer_entry(entity, technique)));
+
+    // The layer is derived from the reports, so it carries their strictest label.
+    let tlp = subject.objects.iter().map(|object| object.tlp).max().unwrap_or(Tlp::Clear).label();
     let description =
-        format!("{tlp}. The score is the number of reports that state a technique. {}", found.coverage.note());
+        format!("{tlp}. The score is the number of reports that state a technique. {}", subject.coverage.describe());
+
     Ok(json!({
-        "name": found.name,
+        "name": subject.name,
         "versions": { "layer": "4.5", "navigator": "5.1.0" },
         "domain": domain,
         "description": description.trim_end(),
         "layout": { "showID": true, "expandedSubtechniques": "annotated" },
-        "techniques": Vec::from_iter(techniques.iter().map(entry)),
+        "techniques": entries,
         "legendItems": ([CATALOGUED, BOTH, REPORTED].map(|(label, colour)| json!({ "label": label, "color": colour }))),
         "metadata": [{ "name": "marking", "value": tlp }],
     }))
+}
+
+/// Selects the part of ATT&CK for a layer: the requested one, or else the one in which the entity has the most techniques.
+fn select_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -> Result<&'e str, QueryError> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for technique in entity.techniques() {
+        *counts.entry(&technique.domain).or_default() += 1;
+    }
+
+    let selected = match &request.domain {
+        Some(requested) => counts.get_key_value(requested.as_str()),
+        // In reverse, so that the first name wins a tie.
+        None => counts.iter().rev().max_by_key(|(_, count)| **count),
+    };
+    if let Some((domain, _)) = selected {
+        return Ok(domain);
+    }
+
+    // Nothing fits, so suggest what to ask for instead.
+    if let Some(requested) = &request.domain
+        && !counts.is_empty()
+    {
+        let domains = Vec::from_iter(counts.into_keys());
+        return Err(QueryError::expected("domain", requested, domains.join(" or ")));
+    }
+    if !entity.candidates.is_empty() {
+        return Err(QueryError::expected("topic", &request.topic, entity.candidates.join(" or ")));
+    }
+    Err(QueryError::new("topic", "neither a catalogue nor an object that you may see gives it a technique"))
+}
+
+fn build_layer_entry(entity: &EntityProfile, technique: &TechniqueUse) -> Value {
+    let (comment, colour) = match (entity.is_in_catalogue(technique), technique.objects) {
+        (true, 0) => CATALOGUED,
+        (true, _) => BOTH,
+        (false, _) => REPORTED,
+    };
+    json!({ "techniqueID": technique.id, "score": technique.objects, "color": colour, "comment": comment, "enabled": true })
 }

@@ -9,7 +9,7 @@ use cresset_hub::benign::parse_value;
 use cresset_hub::text::time;
 use cresset_interop::benign::BenignCategory;
 use cresset_interop::observable::{SearchValue, in_text};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -75,6 +75,14 @@ pub struct LookupRow {
     pub benign: Option<String>,
 }
 
+/// Where and when an object that contains a value was reported.
+#[derive(Clone)]
+struct ValueReport {
+    country: Option<Country>,
+    imported_from: Option<String>,
+    reported_at: u64,
+}
+
 /// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::output).
 pub fn look_up(
     context: &GatewayContext,
@@ -84,36 +92,28 @@ pub fn look_up(
     let values = request.distinct_values()?;
     let reader = reader.unmarked();
     let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
-    let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
-    let found = reader.find_with(&terms, limit, |shown, matcher| {
-        if shown.handle().is_reference() && !reader.is_answer(&shown) {
-            return Ok(Vec::new());
-        }
-        let handle = shown.handle();
-        let grant = shown.grant();
-        let numbers = reader.values_of(&shown, matcher, terms.len());
-        let imported_from = if numbers.is_empty() { None } else { reader.imported_from(handle, grant)? };
-        let reported = if numbers.is_empty() { 0 } else { reader.times(handle, grant)?.reported };
-        let report = (origin_country(context, handle, grant), imported_from, reported);
-        Ok(numbers.into_iter().map(|number| (number, report.clone())).collect())
-    })?;
+    let matches = find_reports(context, &reader, &terms)?;
+
     let guard = context.publisher.benign.guard();
     let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
-    for (((value, kind), terms), ValueMatches { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found)
+    for (((value, kind), terms), ValueMatches { results, more }) in
+        values.into_iter().zip(kinds).zip(terms).zip(matches)
     {
-        let mut times = Vec::from_iter(results.iter().map(|(_, _, reported)| *reported));
+        let countries = BTreeSet::from_iter(results.iter().filter_map(|report| report.country));
+        let origins = BTreeSet::from_iter(results.iter().filter_map(|report| report.imported_from.as_ref()));
+
+        // If not all objects were counted, the first and the last to arrive may be among the others.
+        let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
         if more {
             times.extend(first(&reader, &terms, ScanDirection::OldestFirst)?);
             times.extend(first(&reader, &terms, ScanDirection::NewestFirst)?);
         }
-        let first_report = times.iter().copied().min();
-        let last_report = times.iter().copied().max();
-        let countries = BTreeSet::from_iter(results.iter().filter_map(|(country, ..)| *country));
-        let origins = BTreeSet::from_iter(results.iter().filter_map(|(_, origin, _)| origin.as_ref()));
+
         let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
         // Tell only the hub's own staff that a value is a constituent's asset. Otherwise constituents could discover each other.
         let reason = reason.filter(|reason| is_own || reason.category != BenignCategory::Own);
+
         rows.push(LookupRow {
             value,
             kind: kind.to_owned(),
@@ -121,12 +121,43 @@ pub fn look_up(
             more,
             countries: countries.iter().map(ToString::to_string).collect(),
             imported_from: origins.into_iter().cloned().collect(),
-            first_report,
-            last_report,
+            first_report: times.iter().copied().min(),
+            last_report: times.iter().copied().max(),
             benign: reason.map(|reason| reason.to_string()),
         });
     }
+
     Ok(LookupTable { values: rows, incomplete: context.access.is_incomplete() })
+}
+
+/// Finds the reports of each value, given as its alternative index terms. The values share one budget of objects.
+fn find_reports(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    terms: &[Vec<SearchTerm>],
+) -> Result<Vec<ValueMatches<ValueReport>>, StoreError> {
+    let limit_per_value = (OBJECTS_SHARED / terms.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
+
+    reader.find_with(terms, limit_per_value, |object, matcher| {
+        // Auxiliary objects, such as messages and sightings, are not reports. Answers to requests are the exception.
+        let handle = object.handle();
+        if handle.is_reference() && !reader.is_answer(&object) {
+            return Ok(Vec::new());
+        }
+
+        let value_indices = reader.values_of(&object, matcher, terms.len());
+        if value_indices.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let grant = object.grant();
+        let report = ValueReport {
+            imported_from: reader.imported_from(handle, grant)?,
+            reported_at: reader.times(handle, grant)?.reported,
+            country: origin_country(context, handle, grant),
+        };
+        Ok(value_indices.into_iter().map(|index| (index, report.clone())).collect())
+    })
 }
 
 /// Extracts the distinct values from pasted text: one per line, or the indicators within a list or sentence.

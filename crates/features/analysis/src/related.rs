@@ -78,56 +78,80 @@ pub fn related(
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
     let id = id.map_err(|_| QueryError::expected("uuid", uuid, "the UUID of an object"))?;
     let reader = reader.of_all_formats();
-    Ok(reader.get(&id)?.map(|shown| related_to(context, &reader, &shown)).transpose()?)
+    let Some(opened) = reader.get(&id)? else { return Ok(None) };
+    Ok(Some(related_to(context, &reader, &opened)?))
 }
 
-/// Like [`related`], for an object that the caller has already opened. That object may be TLP:RED; the related ones never are.
+/// Finds the objects that share values or names with an opened object. That object may be TLP:RED; the related ones
+/// never are.
 pub fn related_to(
     context: &GatewayContext,
     reader: &Reader<'_>,
-    shown: &AuthorisedView,
+    opened: &AuthorisedView,
 ) -> Result<RelatedObjects, StoreError> {
-    let row = ObjectRow::of_view(context, shown);
+    let row = ObjectRow::of_view(context, opened);
     let catalogue = ReferenceStore::new(context).catalogue()?;
-    let own = OnceCell::new();
-    let resolve = |names: &ObjectNames| own.get_or_init(|| ReportSubjects::new(&catalogue, names)).terms();
+
+    // The reader finds and ranks the objects, and calls back for what the catalogue knows about names.
+    let subjects = OnceCell::new();
+    let resolve = |names: &ObjectNames| subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).terms();
     let compare = |names: &ObjectNames, other: &ObjectNames, shared: &[&Topic]| {
-        own.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare(other, shared)
+        subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare(other, shared)
     };
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
-        reader.related_with_names(shown, &context.publisher.benign.guard(), resolve, compare)?;
-    let kind_of = |feature: &ObjectFeature| match feature {
-        ObjectFeature::Topic(topic) if own.get().is_some_and(|own| own.is_only_tagged(topic)) => TAG_KIND,
-        _ => feature.kind(),
-    };
-    let quiet = reader.of_all_formats().for_related_objects();
+        reader.related_with_names(opened, &context.publisher.benign.guard(), resolve, compare)?;
+
+    let reader_without_red = reader.of_all_formats().for_related_objects();
     let mut related = Vec::new();
-    for CorrelationHit { object, score, shared } in hits {
-        let Some(row) = ObjectRow::of(context, &quiet, &object)? else { continue };
-        let object = row.with_origin(&quiet, &object.handle, &object.grant)?;
-        let (values, topics): (Vec<_>, Vec<_>) =
-            shared.iter().partition(|it| matches!(it.feature, ObjectFeature::Value(_)));
-        let (techniques, names): (Vec<_>, Vec<_>) = topics
-            .into_iter()
-            .partition(|it| matches!(&it.feature, ObjectFeature::Topic(topic) if topic.kind == TopicKind::Technique));
-        let named = [&values, &names, &techniques].into_iter().flat_map(|list| list.iter().take(REASONS_MAX));
-        related.push(RelatedObject {
-            object,
-            score: (score * 1_000.0).round() / 1_000.0,
-            shared_values: values.len(),
-            shared_names: names.len(),
-            shared_techniques: techniques.len(),
-            reasons: named.map(|it| Mention::new(kind_of(&it.feature), &it.feature, it.objects)).collect(),
-        });
+    for hit in &hits {
+        let Some(hit_row) = ObjectRow::of(context, &reader_without_red, &hit.object)? else { continue };
+        let object = hit_row.with_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
+        related.push(RelatedObject::from_hit(object, hit, subjects.get()));
     }
+
     let coverage = RelatedCoverage { terms: features, looked_up, common, cut: is_cut, indexing: is_indexing };
-    let object = row.with_origin(reader, shown.handle(), shown.grant())?;
+    let object = row.with_origin(reader, opened.handle(), opened.grant())?;
     Ok(RelatedObjects { object, related, total, coverage })
 }
 
 impl RelatedObject {
+    /// Describes a hit: how many values, names and techniques it shares, and the first few of each.
+    fn from_hit(object: ObjectRow, hit: &CorrelationHit, subjects: Option<&ReportSubjects<'_>>) -> Self {
+        let mut values = Vec::new();
+        let mut names = Vec::new();
+        let mut techniques = Vec::new();
+        for shared in &hit.shared {
+            match &shared.feature {
+                ObjectFeature::Value(_) => values.push(shared),
+                ObjectFeature::Topic(topic) if topic.kind == TopicKind::Technique => techniques.push(shared),
+                _ => names.push(shared),
+            }
+        }
+
+        let mut reasons = Vec::new();
+        for group in [&values, &names, &techniques] {
+            for shared in group.iter().take(REASONS_MAX) {
+                // A plain tag does not say what kind of thing it names.
+                let kind = match (&shared.feature, subjects) {
+                    (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_only_tagged(topic) => TAG_KIND,
+                    _ => shared.feature.kind(),
+                };
+                reasons.push(Mention::new(kind, &shared.feature, shared.objects));
+            }
+        }
+
+        Self {
+            object,
+            score: (hit.score * 1_000.0).round() / 1_000.0,
+            shared_values: values.len(),
+            shared_names: names.len(),
+            shared_techniques: techniques.len(),
+            reasons,
+        }
+    }
+
     /// Describes what relates the objects, such as `2 values and 1 name`.
-    pub fn in_common(&self) -> String {
+    pub fn describe_overlap(&self) -> String {
         let counts = [(self.shared_values, "value"), (self.shared_names, "name")];
         let shared = counts.into_iter().filter(|(count, _)| *count > 0);
         Vec::from_iter(shared.map(|(count, noun)| counted(count, noun))).join(" and ")
@@ -141,7 +165,7 @@ impl RelatedObject {
 
 impl RelatedCoverage {
     /// Describes the coverage for display.
-    pub fn note(&self) -> String {
+    pub fn describe(&self) -> String {
         let Self { terms, looked_up, common, cut, indexing } = *self;
         let mut note = format!("Looked up {looked_up} of its {terms} values and names");
         note += &match (indexing, cut) {

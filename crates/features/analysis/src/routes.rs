@@ -192,15 +192,15 @@ async fn run<R: Send + 'static, T: Send + 'static>(
     Ok(found)
 }
 
-fn respond<T: Serialize>(answer: &T, export: Option<ResultExportFormat>, to_csv: fn(&T) -> String) -> Response {
+fn respond<T: Serialize>(result: &T, export: Option<ResultExportFormat>, to_csv: fn(&T) -> String) -> Response {
     match export {
-        None => Json(answer).into_response(),
+        None => Json(result).into_response(),
         Some(ResultExportFormat::Json) => {
-            ([(CONTENT_DISPOSITION, "attachment; filename=\"search.json\"")], Json(answer)).into_response()
+            ([(CONTENT_DISPOSITION, "attachment; filename=\"search.json\"")], Json(result)).into_response()
         }
         Some(ResultExportFormat::Csv) => {
             let name = (CONTENT_DISPOSITION, "attachment; filename=\"search.csv\"");
-            ([(CONTENT_TYPE, "text/csv; charset=utf-8"), name], to_csv(answer)).into_response()
+            ([(CONTENT_TYPE, "text/csv; charset=utf-8"), name], to_csv(result)).into_response()
         }
     }
 }

@@ -77,14 +77,17 @@ struct ObjectRowHeading {
 
 /// The country of the hub that published an object, unless policy withholds it.
 pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant) -> Option<Country> {
+    if grant.is_anonymous() {
+        return None;
+    }
     let snapshot = context.hub.membership();
-    snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| hub.country)
+    snapshot.roster.hub(&handle.origin).map(|hub| hub.country)
 }
 
 impl ObjectRow {
     /// Builds the row for an opened object. Add [its origin](Self::with_origin) before showing it.
-    pub fn of_view(context: &GatewayContext, shown: &AuthorisedView) -> Self {
-        Self::new(context, shown.handle(), shown.grant(), ObjectRowHeading::of(context, shown))
+    pub fn of_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
+        Self::new(context, opened.handle(), opened.grant(), ObjectRowHeading::of(context, opened))
     }
 
     /// Builds the row for an object that `reader` has listed, or returns `None` if it is unreadable. The object is opened only if
@@ -95,20 +98,23 @@ impl ObjectRow {
         listed: &VisibleObject,
     ) -> Result<Option<Self>, StoreError> {
         let VisibleObject { handle, grant } = listed;
+
         let heading = if grant.shows_all() {
-            let described = reader.describe(handle, grant)?;
+            // Nothing is withheld, so the stored summary can be shown.
+            let summary = reader.describe(handle, grant)?;
             Some(ObjectRowHeading {
-                title: described.title.unwrap_or_default().to_owned(),
-                organisation: described.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
-                tags: first_tags(described.tags.into_iter().map(str::to_owned).collect()),
+                title: summary.title.unwrap_or_default().to_owned(),
+                organisation: summary.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
+                tags: first_tags(summary.tags.into_iter().map(str::to_owned).collect()),
                 times: reader.times(handle, grant)?,
             })
         } else if grant.strictest_tlp() == Tlp::Red {
             // Bypass the cache, which would not log the read if only a tag is TLP:RED.
-            reader.open(handle)?.map(|shown| ObjectRowHeading::of(context, &shown))
+            reader.open(handle)?.map(|opened| ObjectRowHeading::of(context, &opened))
         } else {
-            reader.derive(handle, |shown| Some(ObjectRowHeading::of(context, &shown)))?.as_deref().cloned()
+            reader.derive(handle, |opened| Some(ObjectRowHeading::of(context, &opened)))?.as_deref().cloned()
         };
+
         Ok(heading.map(|heading| Self::new(context, handle, grant, heading)))
     }
 
@@ -156,11 +162,16 @@ impl ObjectRow {
 }
 
 impl ObjectRowHeading {
-    fn of(context: &GatewayContext, shown: &AuthorisedView) -> Self {
-        let schema = context.access.formats().schema(&shown.view().share().media_type);
-        let units = shown.view().units();
+    fn of(context: &GatewayContext, opened: &AuthorisedView) -> Self {
+        let schema = context.access.formats().schema(&opened.view().share().media_type);
+        let units = opened.view().units();
         let tags = first_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
-        Self { title: title(schema, units), organisation: source_name(schema, units), tags, times: shown.times(schema) }
+        Self {
+            title: title(schema, units),
+            organisation: source_name(schema, units),
+            tags,
+            times: opened.times(schema),
+        }
     }
 }
 

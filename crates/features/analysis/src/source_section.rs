@@ -52,6 +52,8 @@ pub(crate) fn check_sections<'c>(
     Ok(())
 }
 
-pub(crate) fn some_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+pub(crate) fn deserialize_optional_duration<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<u64>, D::Error> {
     cresset_hub::duration::deserialize(deserializer).map(Some)
 }

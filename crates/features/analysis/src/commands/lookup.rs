@@ -54,6 +54,7 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
         let layer: serde_json::Value = client.post(LAYER_ROUTE, &AccountScopedRequest { account, request })?;
         return output.finish(&layer, |layer| format!("{layer:#}"));
     }
+
     let is_name = topic.is_some() || value.as_deref().is_some_and(is_text);
     let request = ProfileRequest { value, tag, topic, name, limit };
     let profile: SubjectProfile = client.post(PROFILE_ROUTE, &AccountScopedRequest { account, request })?;
@@ -61,6 +62,7 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
     if is_name && profile.verdict == ProfileVerdict::Unknown && !output.json {
         eprintln!("hint: to find a name in titles, texts and synonyms, use `cresset lookup --name WORDS`");
     }
+
     Ok(match (profile.verdict, profile.coverage.incomplete) {
         (ProfileVerdict::Unknown, false) => ExitCode::NotFound,
         (ProfileVerdict::Unknown, true) => ExitCode::Integrity,
@@ -68,98 +70,158 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
     })
 }
 
+/// Formats a profile for the terminal: the verdict first, and then the evidence in sections.
 fn text(profile: &SubjectProfile) -> String {
-    let mut reporters = Table::new(4);
-    for one in &profile.reporters {
-        let times =
-            if one.first == one.last { time(one.first) } else { format!("{} to {}", time(one.first), time(one.last)) };
-        let from = reporter(one.country.as_deref(), one.imported_from.as_deref(), one.organisation.as_deref());
-        reporters.row([&counted(one.objects, "object"), &times, &from]);
-    }
-    let mut sightings = Table::new(4);
-    for one in &profile.sightings {
-        let hub = if one.this_hub { "this hub".to_owned() } else { reporter(one.country.as_deref(), None, None) };
-        let counts = format!("{} seen, {} false positive, {} expired", one.seen, one.false_positives, one.expired);
-        sightings.row([&hub, &counts, &format!("last {}", time(one.last))]);
-    }
-    let mut seen_with = Table::new(4);
-    let has_techniques = profile.entity.as_ref().is_some_and(|entity| !entity.reported_techniques.is_empty());
-    for kind in TopicKind::ALL.into_iter().filter(|kind| *kind != TopicKind::Technique || !has_techniques) {
-        let topics = Vec::from_iter(profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name()));
-        for one in topics.iter().take(TOPICS_SHOWN) {
-            seen_with.row([&one.kind, &format!("in {}", one.objects), &one.name]);
-        }
-        if topics.len() > TOPICS_SHOWN {
-            seen_with.row([kind.name(), "", &format!("and {} more; `--json` shows all", topics.len() - TOPICS_SHOWN)]);
-        }
-    }
-    for one in &profile.seen_with_values {
-        seen_with.row([&one.kind, &format!("in {}", one.objects), &one.name]);
-    }
-    let mut objects = Table::new(4);
-    let mut by_date = Vec::from_iter(&profile.objects);
-    by_date.sort_by_key(|object| std::cmp::Reverse(object.reported_at));
-    for one in by_date {
-        let names = profile.entity.as_ref().and_then(|entity| entity.spellings.get(&one.uuid)).map(|it| it.join(", "));
-        let spelling = names.filter(|names| *names != profile.name).map(|names| format!(" (as {names})"));
-        objects.row([&one.uuid, one.tlp.label(), &one.reported(), &(title(one) + &spelling.unwrap_or_default())]);
-    }
-    let tables = [("Reported by", reporters), ("Sightings", sightings), ("Seen with", seen_with), ("Objects", objects)];
-    let sections: String = tables.iter().map(|(title, table)| table.section(title)).collect();
-    let score = profile.score.map(|score| format!(", score {score}")).unwrap_or_default();
-    let explanation = format!("{} {}", clean(&profile.explanation), profile.coverage.note());
     let name = clean(&profile.name);
     let verdict = profile.verdict.label();
-    let (identity, details) =
-        profile.entity.as_ref().map(|entity| (identity(entity), details(entity))).unwrap_or_default();
+    let score = profile.score.map(|score| format!(", score {score}")).unwrap_or_default();
+    let explanation = format!("{} {}", clean(&profile.explanation), profile.coverage.describe());
+
+    let mut sections = build_reporter_table(profile).section("Reported by");
+    sections += &build_sighting_table(profile).section("Sightings");
+    sections += &build_seen_with_table(profile).section("Seen with");
+    sections += &build_object_table(profile).section("Objects");
+
+    let identity = profile.entity.as_ref().map(identity).unwrap_or_default();
+    let details = profile.entity.as_ref().map(details).unwrap_or_default();
     format!("{name} ({}): {verdict}{score}\n{}\n{identity}{sections}{details}", profile.kind, explanation.trim_end())
 }
 
-/// Who the entity is, according to catalogues.
+fn build_reporter_table(profile: &SubjectProfile) -> Table {
+    let mut table = Table::new(4);
+    for tally in &profile.reporters {
+        let times = if tally.first == tally.last {
+            time(tally.first)
+        } else {
+            format!("{} to {}", time(tally.first), time(tally.last))
+        };
+        let from = reporter(tally.country.as_deref(), tally.imported_from.as_deref(), tally.organisation.as_deref());
+        table.row([&counted(tally.objects, "object"), &times, &from]);
+    }
+    table
+}
+
+fn build_sighting_table(profile: &SubjectProfile) -> Table {
+    let mut table = Table::new(4);
+    for tally in &profile.sightings {
+        let hub = if tally.this_hub { "this hub".to_owned() } else { reporter(tally.country.as_deref(), None, None) };
+        let counts =
+            format!("{} seen, {} false positive, {} expired", tally.seen, tally.false_positives, tally.expired);
+        table.row([&hub, &counts, &format!("last {}", time(tally.last))]);
+    }
+    table
+}
+
+/// Lists the topics, by kind, and the values that occur together with the profile's subject.
+fn build_seen_with_table(profile: &SubjectProfile) -> Table {
+    let mut table = Table::new(4);
+    let has_technique_section = profile.entity.as_ref().is_some_and(|entity| !entity.reported_techniques.is_empty());
+
+    for kind in TopicKind::ALL {
+        if kind == TopicKind::Technique && has_technique_section {
+            continue;
+        }
+
+        let topics = Vec::from_iter(profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name()));
+        for topic in topics.iter().take(TOPICS_SHOWN) {
+            table.row([&topic.kind, &format!("in {}", topic.objects), &topic.name]);
+        }
+        if topics.len() > TOPICS_SHOWN {
+            table.row([kind.name(), "", &format!("and {} more; `--json` shows all", topics.len() - TOPICS_SHOWN)]);
+        }
+    }
+
+    for value in &profile.seen_with_values {
+        table.row([&value.kind, &format!("in {}", value.objects), &value.name]);
+    }
+    table
+}
+
+/// Lists the matching objects, the latest report first, each with any other name by which it calls the subject.
+fn build_object_table(profile: &SubjectProfile) -> Table {
+    let mut objects = Vec::from_iter(&profile.objects);
+    objects.sort_by_key(|object| std::cmp::Reverse(object.reported_at));
+
+    let mut table = Table::new(4);
+    for object in objects {
+        let mut label = title(object);
+        if let Some(entity) = &profile.entity
+            && let Some(spellings) = entity.spellings.get(&object.uuid)
+        {
+            let names = spellings.join(", ");
+            if names != profile.name {
+                label += &format!(" (as {names})");
+            }
+        }
+        table.row([&object.uuid, object.tlp.label(), &object.reported(), &label]);
+    }
+    table
+}
+
+/// Formats what catalogues say about an entity: its ids, aliases and links to other entities.
 fn identity(entity: &EntityProfile) -> String {
-    let names = |topics: &[String]| {
-        Vec::from_iter(topics.iter().map(|topic| topic.split_once(':').map_or("", |(_, name)| name))).join(", ")
-    };
-    let (own, shared): (Vec<_>, Vec<_>) = entity.aliases.iter().partition(|alias| alias.also_means.is_empty());
-    let shared = shared.iter().map(|alias| format!("{} (also {})", alias.name, alias.also_means.join(", ")));
-    let is_technique = entity.topic.starts_with("technique:");
-    let tactics = entity.tactics.iter().filter(|_| is_technique).map(|tactic| tactic.name.as_str());
+    // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
+    let mut own_aliases = Vec::new();
+    let mut shared_aliases = Vec::new();
+    for alias in &entity.aliases {
+        if alias.also_means.is_empty() {
+            own_aliases.push(alias.name.as_str());
+        } else {
+            shared_aliases.push(format!("{} (also {})", alias.name, alias.also_means.join(", ")));
+        }
+    }
+
+    let mut tactics = Vec::new();
+    if entity.topic.starts_with("technique:") {
+        tactics.extend(entity.tactics.iter().map(|tactic| tactic.name.as_str()));
+    }
+
     let rows = [
         ("ATT&CK id", entity.id.clone().unwrap_or_default()),
         ("former ids", entity.former_ids.join(", ")),
-        ("also known as", Vec::from_iter(own.iter().map(|alias| alias.name.as_str())).join(", ")),
-        ("not counted", Vec::from_iter(shared).join(", ")),
-        ("tactics", Vec::from_iter(tactics).join(", ")),
-        ("part of", names(entity.parent.as_slice())),
-        ("sub-techniques", names(&entity.sub_techniques)),
-        ("software", names(&entity.uses)),
-        ("used by", names(&entity.used_by)),
+        ("also known as", own_aliases.join(", ")),
+        ("not counted", shared_aliases.join(", ")),
+        ("tactics", tactics.join(", ")),
+        ("part of", join_topic_names(entity.parent.as_slice())),
+        ("sub-techniques", join_topic_names(&entity.sub_techniques)),
+        ("software", join_topic_names(&entity.uses)),
+        ("used by", join_topic_names(&entity.used_by)),
         ("catalogues", entity.catalogues.join(", ")),
     ];
     let mut table = Table::new(4);
     for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
         table.row([name, value]);
     }
+
     let mut candidates = Table::new(4);
-    entity.candidates.iter().for_each(|topic| candidates.row([topic]));
+    for topic in &entity.candidates {
+        candidates.row([topic]);
+    }
+
     let notice = entity.notice.as_deref().map(|notice| clean(notice) + "\n").unwrap_or_default();
     notice + &candidates.section("The name is an alias of each of these") + &table.section("What catalogues say")
+}
+
+/// Joins the names of topics that are written as `KIND:NAME`.
+fn join_topic_names(topics: &[String]) -> String {
+    Vec::from_iter(topics.iter().map(|topic| topic.split_once(':').map_or("", |(_, name)| name))).join(", ")
 }
 
 /// The entity's techniques, and the objects that only mention it.
 fn details(entity: &EntityProfile) -> String {
     let mut reported = Table::new(4);
-    for one in &entity.reported_techniques {
-        reported.row([&one.id, &format!("in {}", one.objects), &one.name]);
+    for entry in &entity.reported_techniques {
+        reported.row([&entry.id, &format!("in {}", entry.objects), &entry.name]);
     }
     let mut catalogued = Table::new(4);
-    for one in &entity.catalogue_techniques {
-        catalogued.row([&one.id, &one.name]);
+    for entry in &entity.catalogue_techniques {
+        catalogued.row([&entry.id, &entry.name]);
     }
     let mut mentions = Table::new(4);
-    for one in &entity.mentioned_in {
-        mentions.row([&one.uuid, one.tlp.label(), &one.reported(), &title(one)]);
+    for entry in &entity.mentioned_in {
+        mentions.row([&entry.uuid, entry.tlp.label(), &entry.reported(), &title(entry)]);
     }
+
     let count = counted(entity.catalogue_techniques.len(), "technique");
     mentions.section("Only mentioned in")
         + &reported.section("Techniques that reports state")

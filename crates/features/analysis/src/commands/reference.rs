@@ -86,12 +86,17 @@ fn imported(ReferenceImportResponse { catalogue, complete, added, removed }: &Re
 
 fn listed(status: &ReferenceStatus) -> String {
     let mut catalogues = Table::headed(0, &["catalogue", "version", "entries", "changed"]);
-    for one in &status.catalogues {
-        catalogues.row([&one.name, one.version.as_deref().unwrap_or("-"), &one.entries.to_string(), &time(one.loaded)]);
+    for entry in &status.catalogues {
+        catalogues.row([
+            &entry.name,
+            entry.version.as_deref().unwrap_or("-"),
+            &entry.entries.to_string(),
+            &time(entry.loaded),
+        ]);
     }
     let mut aliases = Table::new(4);
-    for one in &status.aliases {
-        aliases.row([&one.topic, if one.added { "is also" } else { "is not" }, &one.alias]);
+    for entry in &status.aliases {
+        aliases.row([&entry.topic, if entry.added { "is also" } else { "is not" }, &entry.alias]);
     }
     let none = "No catalogue is loaded. Load ATT&CK or a MISP galaxy with `cresset reference import FILE`.\n";
     let catalogues = if status.catalogues.is_empty() { none.to_owned() } else { catalogues.render() };

@@ -24,22 +24,23 @@ pub struct RelatedArguments {
 /// Runs `cresset related`.
 pub fn run(client: &ControlClient, arguments: &RelatedArguments, output: Output) -> CommandResult {
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
-    let answer: RelatedObjects =
+    let response: RelatedObjects =
         client.post(RELATED_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
-    output.finish(&answer, text)
+    output.finish(&response, text)
 }
 
-fn text(answer: &RelatedObjects) -> String {
-    let count = match (answer.total, answer.related.len()) {
+fn text(response: &RelatedObjects) -> String {
+    let count = match (response.total, response.related.len()) {
         (0, _) => "no related object".to_owned(),
         (1, _) => "1 related object".to_owned(),
         (total, shown) if shown < total => format!("the best {shown} of {total} related objects"),
         (total, _) => format!("{total} related objects"),
     };
-    let hits: String = answer.related.iter().map(hit).collect();
-    format!("{}: {count}\n{hits}\n{}\n", clean(&title(&answer.object)), answer.coverage.note())
+    let hits: String = response.related.iter().map(hit).collect();
+    format!("{}: {count}\n{hits}\n{}\n", clean(&title(&response.object)), response.coverage.describe())
 }
 
+/// Formats one related object for the terminal: what it is, when it was reported, and what it shares.
 fn hit(hit: &RelatedObject) -> String {
     let object = &hit.object;
     let mut facts = Table::new(2);
@@ -47,23 +48,28 @@ fn hit(hit: &RelatedObject) -> String {
     facts.row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
     let from = reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
     facts.row(["from", &from]);
+
     if let Some(days) = object.observed_text() {
         facts.row(["observed", &days]);
     }
     facts.row(["reported", &object.reported()]);
     facts.row(["here since", &time(object.stored_at)]);
-    facts.row(["score", &format!("{:.2}, for {}", hit.score, hit.in_common())]);
+
+    facts.row(["score", &format!("{:.2}, for {}", hit.score, hit.describe_overlap())]);
     for (number, reason) in hit.evidence().enumerate() {
-        let name = if number == 0 { "shares" } else { "" };
-        facts.row([name, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
+        let heading = if number == 0 { "shares" } else { "" };
+        facts.row([heading, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
     }
-    let unnamed = (hit.shared_values + hit.shared_names).saturating_sub(hit.evidence().count());
-    if unnamed > 0 {
-        facts.row(["", &format!("and {unnamed} more")]);
+
+    // The response lists only the rarest shared values and names, and counts the rest.
+    let unlisted = (hit.shared_values + hit.shared_names).saturating_sub(hit.evidence().count());
+    if unlisted > 0 {
+        facts.row(["", &format!("and {unlisted} more")]);
     }
     if hit.shared_techniques > 0 {
         facts.row(["also", &counted(hit.shared_techniques, "technique")]);
     }
+
     format!("\n{}", facts.render())
 }
 

@@ -69,56 +69,72 @@ pub struct TechniqueUse {
 impl EntityProfile {
     /// Describes `topic`. `seen_with` are the topics of its reports, under their preferred names.
     pub(super) fn new(catalogue: &ReferenceCatalogue, topic: &Topic, seen_with: &[Mention]) -> Self {
-        let names = |entities: Vec<&Entity>| Vec::from_iter(entities.iter().map(|entity| written(&entity.topic)));
-        let stated =
-            seen_with.iter().filter(|it| it.kind == TopicKind::Technique.name() && topic.kind != TopicKind::Technique);
-        let stated = stated.filter_map(|it| {
-            Some(TechniqueUse::new(catalogue, &Topic::new(TopicKind::Technique, &it.name)?, it.objects))
-        });
         let mut profile = Self {
             topic: written(&catalogue.canonical(topic)),
-            candidates: Some(names(catalogue.resolve(topic))).filter(|all| all.len() > 1).unwrap_or_default(),
-            reported_techniques: stated.collect(),
             notice: catalogue.notice(topic.kind),
             ..Self::default()
         };
-        let entity = catalogue.entity(topic);
-        if let Some(entity) = entity {
-            let (techniques, software): (Vec<_>, Vec<_>) =
-                catalogue.uses(entity).into_iter().partition(|used| used.topic.kind == TopicKind::Technique);
-            let with_count = |used: &Entity| {
-                let stated = profile.reported_techniques.iter().find(|it| Some(&it.id) == used.id.as_ref());
-                TechniqueUse::new(catalogue, &used.topic, stated.map_or(0, |it| it.objects))
-            };
-            let catalogue_techniques = techniques.into_iter().map(with_count).collect();
-            profile = Self {
-                id: entity.id.clone(),
-                former_ids: entity.former_ids.iter().cloned().collect(),
-                catalogues: entity.sources.clone(),
-                description: entity.description.clone(),
-                aliases: entity.aliases.clone(),
-                parent: catalogue.parent(entity).map(|parent| written(&parent.topic)),
-                sub_techniques: names(catalogue.sub_techniques(entity)),
-                uses_from: entity.uses_from.clone(),
-                catalogue_techniques,
-                uses: names(software),
-                used_by: names(catalogue.users(entity)),
-                ..profile
-            };
+
+        // An ambiguous name offers the entities that it can mean.
+        let candidates = catalogue.resolve(topic);
+        if candidates.len() > 1 {
+            profile.candidates = format_entity_topics(&candidates);
         }
-        let own = entity
-            .filter(|it| it.topic.kind == TopicKind::Technique)
-            .map(|it| TechniqueUse::new(catalogue, &it.topic, 0));
-        profile.tactics = tactics_of(catalogue, &Vec::from_iter(profile.techniques().chain(&own)));
-        if !profile.reported_techniques.is_empty() {
-            profile.notice = profile.notice.or_else(|| catalogue.notice(TopicKind::Technique));
+
+        if topic.kind != TopicKind::Technique {
+            for mention in seen_with.iter().filter(|mention| mention.kind == TopicKind::Technique.name()) {
+                let Some(technique) = Topic::new(TopicKind::Technique, &mention.name) else { continue };
+                profile.reported_techniques.push(TechniqueUse::new(catalogue, &technique, mention.objects));
+            }
+        }
+
+        // The tactics are those of the techniques that it uses, and its own if it is a technique.
+        let mut own_technique = None;
+        if let Some(entity) = catalogue.entity(topic) {
+            profile.add_catalogue_facts(catalogue, entity);
+            if entity.topic.kind == TopicKind::Technique {
+                own_technique = Some(TechniqueUse::new(catalogue, &entity.topic, 0));
+            }
+        }
+        let techniques = Vec::from_iter(profile.techniques().chain(&own_technique));
+        profile.tactics = tactics_of(catalogue, &techniques);
+
+        if profile.notice.is_none() && !profile.reported_techniques.is_empty() {
+            profile.notice = catalogue.notice(TopicKind::Technique);
         }
         profile
     }
 
+    /// Fills in what catalogues say about `entity`. The counts of techniques come from `reported_techniques`.
+    fn add_catalogue_facts(&mut self, catalogue: &ReferenceCatalogue, entity: &Entity) {
+        self.id = entity.id.clone();
+        self.former_ids = entity.former_ids.iter().cloned().collect();
+        self.catalogues = entity.sources.clone();
+        self.description = entity.description.clone();
+        self.aliases = entity.aliases.clone();
+
+        self.parent = catalogue.parent(entity).map(|parent| written(&parent.topic));
+        self.sub_techniques = format_entity_topics(&catalogue.sub_techniques(entity));
+        self.used_by = format_entity_topics(&catalogue.users(entity));
+
+        self.uses_from = entity.uses_from.clone();
+        for used in catalogue.uses(entity) {
+            if used.topic.kind == TopicKind::Technique {
+                let reported =
+                    self.reported_techniques.iter().find(|technique| Some(&technique.id) == used.id.as_ref());
+                let objects = reported.map_or(0, |technique| technique.objects);
+                self.catalogue_techniques.push(TechniqueUse::new(catalogue, &used.topic, objects));
+            } else {
+                self.uses.push(written(&used.topic));
+            }
+        }
+    }
+
     /// Each technique once: those of catalogues, then those that only reports state.
     pub fn techniques(&self) -> impl Iterator<Item = &TechniqueUse> {
-        self.catalogue_techniques.iter().chain(self.reported_techniques.iter().filter(|it| !self.is_in_catalogue(it)))
+        self.catalogue_techniques
+            .iter()
+            .chain(self.reported_techniques.iter().filter(|technique| !self.is_in_catalogue(technique)))
     }
 
     /// Whether catalogues give it this technique.
@@ -145,6 +161,10 @@ impl TechniqueUse {
     pub fn serves(&self, tactic: &Tactic) -> bool {
         self.domain == tactic.domain && self.tactics.contains(&tactic.id)
     }
+}
+
+fn format_entity_topics(entities: &[&Entity]) -> Vec<String> {
+    entities.iter().map(|entity| written(&entity.topic)).collect()
 }
 
 fn tactics_of(catalogue: &ReferenceCatalogue, techniques: &[&TechniqueUse]) -> Vec<Tactic> {

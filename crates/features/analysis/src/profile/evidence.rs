@@ -7,7 +7,7 @@ use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader, VisibleObject};
 use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, IndicatorReport, ValueAssessment, assess};
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::indicator::{Indicator, indicators};
-use cresset_interop::observable::Observable;
+use cresset_interop::observable::{Observable, SearchValue};
 use cresset_interop::sightings::SightingKind;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
@@ -31,49 +31,76 @@ pub(super) struct ProfileEvidence {
 }
 
 impl ProfileEvidence {
-    /// Adds one object. Objects must be added newest first.
+    /// Adds one object's sightings and, for a value, its indicators. Objects must be added newest first.
     pub(super) fn add(
         &mut self,
         context: &GatewayContext,
         reader: &Reader<'_>,
         subject: &ProfileSubject,
         schema: &dyn Schema,
-        shown: &AuthorisedView,
+        object: &AuthorisedView,
     ) -> Result<(), StoreError> {
-        let handle = shown.handle();
-        let view = shown.view();
-        let mut visible = context.sightings.visible(reader, handle)?;
-        if let ProfileSubject::Value { sought, itself, .. } = subject {
-            let is_sought =
-                |value: &Observable| sought.accepts(value) || value.parts().iter().any(|it| sought.accepts(it));
-            let found = Vec::from_iter(indicators(schema, view).filter(|it| it.observables.iter().any(is_sought)));
-            let attributes = HashSet::<ObjectUuid>::from_iter(found.iter().map(|indicator| indicator.uuid));
-            visible.retain(|one| attributes.contains(&one.reported.sighting.attribute));
+        let mut sightings = context.sightings.visible(reader, object.handle())?;
 
-            let sighted = context.sightings.summaries(reader, handle)?;
-            let sightable = view.units().of_kind(UnitKind::Attribute).take_while(|_| self.sighting_target.is_none());
-            let sightable = HashSet::<ObjectUuid>::from_iter(sightable.filter_map(|unit| unit.uuid));
-            for indicator in found {
-                let covering = indicator.observables.iter().find(|it| stands_for(subject, itself, it));
-                let Some(value) = covering.cloned() else { continue };
-                // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
-                let is_wider = matches!(value, Observable::Network(_)) && !subject.is(&value);
-                if self.sighting_target.is_none() && !is_wider && sightable.contains(&indicator.uuid) {
-                    self.sighting_target = Some((handle.object.uuid, indicator.uuid));
-                }
-                if indicator.to_detect {
-                    let report = IndicatorReport::of(&indicator, reader.reported_at(handle)?);
-                    if self.holders.last().is_none_or(|last| last.handle.object != handle.object) {
-                        self.holders.push(VisibleObject { handle: handle.clone(), grant: shown.grant().clone() });
-                    }
-                    let holder = self.holders.len() - 1;
-                    self.reports.push((holder, report.with(sighted.get(&indicator.uuid).copied().unwrap_or_default())));
-                    self.newest
-                        .get_or_insert_with(|| (handle.clone(), Indicator { observables: vec![value], ..indicator }));
-                }
+        // For a value, only the indicators that contain it count. For a tag or topic, the whole object does.
+        if let ProfileSubject::Value { sought, .. } = subject {
+            let matching =
+                Vec::from_iter(indicators(schema, object.view()).filter(|indicator| has_value(indicator, sought)));
+            let attributes = HashSet::<ObjectUuid>::from_iter(matching.iter().map(|indicator| indicator.uuid));
+            sightings.retain(|visible| attributes.contains(&visible.reported.sighting.attribute));
+            self.add_indicators(context, reader, subject, object, matching)?;
+        }
+
+        for sighting in &sightings {
+            self.count(context, sighting);
+        }
+        Ok(())
+    }
+
+    /// Records the indicators of `object` that cover the subject, for its score. The first suitable one becomes the target for
+    /// new sightings.
+    fn add_indicators(
+        &mut self,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        subject: &ProfileSubject,
+        object: &AuthorisedView,
+        matching: Vec<Indicator>,
+    ) -> Result<(), StoreError> {
+        let handle = object.handle();
+        let summaries = context.sightings.summaries(reader, handle)?;
+
+        // Only attributes take sightings.
+        let mut attributes = HashSet::new();
+        if self.sighting_target.is_none() {
+            attributes.extend(object.view().units().of_kind(UnitKind::Attribute).filter_map(|unit| unit.uuid));
+        }
+
+        for indicator in matching {
+            let covering = indicator.observables.iter().find(|value| stands_for(subject, value));
+            let Some(value) = covering.cloned() else { continue };
+
+            // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
+            let is_wider = matches!(value, Observable::Network(_)) && !subject.is(&value);
+            if self.sighting_target.is_none() && !is_wider && attributes.contains(&indicator.uuid) {
+                self.sighting_target = Some((handle.object.uuid, indicator.uuid));
+            }
+            if !indicator.to_detect {
+                continue;
+            }
+
+            let report = IndicatorReport::of(&indicator, reader.reported_at(handle)?);
+            let summary = summaries.get(&indicator.uuid).copied().unwrap_or_default();
+            let is_new_holder = self.holders.last().is_none_or(|last| last.handle.object != handle.object);
+            if is_new_holder {
+                self.holders.push(VisibleObject { handle: handle.clone(), grant: object.grant().clone() });
+            }
+            self.reports.push((self.holders.len() - 1, report.with(summary)));
+
+            if self.newest.is_none() {
+                self.newest = Some((handle.clone(), Indicator { observables: vec![value], ..indicator }));
             }
         }
-        visible.iter().for_each(|one| self.count(context, one));
         Ok(())
     }
 
@@ -86,11 +113,12 @@ impl ProfileEvidence {
         let this_hub = hub == Some(context.hub.id());
         let new = || SightingTally { country: country.clone(), this_hub, ..SightingTally::default() };
         let tally = self.sightings.entry((!this_hub, country.clone())).or_insert_with(new);
-        *match reported.sighting.kind {
-            SightingKind::Seen => &mut tally.seen,
-            SightingKind::FalsePositive => &mut tally.false_positives,
-            SightingKind::Expired => &mut tally.expired,
-        } += 1;
+
+        match reported.sighting.kind {
+            SightingKind::Seen => tally.seen += 1,
+            SightingKind::FalsePositive => tally.false_positives += 1,
+            SightingKind::Expired => tally.expired += 1,
+        }
         tally.last = tally.last.max(reported.sighting.seen.min(reported.stored).0);
     }
 
@@ -107,24 +135,34 @@ impl ProfileEvidence {
         is_partial: bool,
     ) -> Result<Option<ValueAssessment>, StoreError> {
         let Some((handle, indicator)) = &self.newest else { return Ok(None) };
+
         let is_reported = !context.sightings.false_positives()?.sightings_of(reader, indicator).is_empty();
         if is_partial || is_reported {
             let detector = IndicatorAssessor::new(reader, &context.sightings)?;
             let decision = detector.decide_each(Some(handle), std::slice::from_ref(indicator))?.pop();
-            let is_disputed =
-                |it: &ValueAssessment| matches!(it.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_)));
+            let is_disputed = |result: &ValueAssessment| {
+                matches!(result.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_)))
+            };
             if let Some(disputed) = decision.map(|decision| decision.assessment).filter(is_disputed) {
                 return Ok(Some(disputed));
             }
         }
+
         let groups = reader.sources(&self.holders)?;
         let reports = self.reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
         Ok(Some(assess(reports, context.hub.now().0)))
     }
 }
 
+/// Whether one of the indicator's values, or a part of one, is the `sought` value.
+fn has_value(indicator: &Indicator, sought: &SearchValue) -> bool {
+    let is_sought = |value: &Observable| sought.accepts(value) || value.parts().iter().any(|part| sought.accepts(part));
+    indicator.observables.iter().any(is_sought)
+}
+
 /// Whether `value` covers the subject as it would in a block list: ports are ignored, and a network covers its addresses.
-fn stands_for(subject: &ProfileSubject, itself: &Observable, value: &Observable) -> bool {
+fn stands_for(subject: &ProfileSubject, value: &Observable) -> bool {
+    let ProfileSubject::Value { itself, .. } = subject else { return false };
     match (value, itself) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),
         (Observable::Service(host, _), _) if Observable::from(host.clone()) == *itself => true,

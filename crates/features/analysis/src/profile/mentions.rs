@@ -26,23 +26,28 @@ pub(super) fn mentions(
     reports: &[VisibleObject],
 ) -> Result<Vec<ObjectRow>, StoreError> {
     let Some(phrase) = Phrase::of(&topic.name) else { return Ok(Vec::new()) };
-    // The topic finds nothing new, but keeps catalogues out.
+
+    // The topic term finds nothing beyond the skipped reports, but it makes the reader leave out published catalogues.
     let terms = vec![vec![SearchTerm::Words(phrase.clone()), SearchTerm::Topic(topic.clone())]];
     let skip = reports.iter().map(|report| report.handle.position()).collect();
     let timeline = TimelineQuery { query: Query { terms, ..Query::default() }, skip, ..TimelineQuery::default() };
-    let mut found = Vec::new();
+
+    let mut rows = Vec::new();
     let mut examined = 0;
-    reader.timeline(&timeline, LISTED_MAX, |_, shown| {
-        let Some(shown) = shown else { return Ok(ControlFlow::Continue(())) };
-        let schema = context.access.formats().schema(&shown.view().share().media_type);
-        if shown.view().units().iter().any(|unit| has_own_words(schema, &unit, &phrase)) {
-            found.push(ObjectRow::of_view(context, &shown).with_origin(reader, shown.handle(), shown.grant())?);
+    reader.timeline(&timeline, LISTED_MAX, |_, object| {
+        let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
+
+        // The index also matches descriptions that were copied from a catalogue, which do not count.
+        let schema = context.access.formats().schema(&object.view().share().media_type);
+        if object.view().units().iter().any(|unit| has_own_words(schema, &unit, &phrase)) {
+            rows.push(ObjectRow::of_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
         }
+
         examined += 1;
-        let is_done = found.len() == LISTED_MAX || examined == EXAMINED_MAX;
+        let is_done = rows.len() == LISTED_MAX || examined == EXAMINED_MAX;
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
-    Ok(found)
+    Ok(rows)
 }
 
 /// Whether a unit has the phrase outside a copied description.

@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Query, Reader, SearchTerm, TermMatcher, TimelineQuery};
+use cresset_hub::access::{Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssessment};
-use cresset_interop::benign::{BenignCategory, BenignReason};
+use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_provenance::StoreError;
@@ -31,7 +31,7 @@ use self::subject::ProfileSubject;
 use crate::error::{AnalysisError, QueryError};
 use crate::exploited::ExploitedListStore;
 use crate::mention::Mention;
-use crate::reference::{NAMED_KINDS, ReferenceStore};
+use crate::reference::{NAMED_KINDS, ReferenceCatalogue, ReferenceStore};
 use crate::row::ObjectRow;
 
 /// Maximum number of objects that a profile covers.
@@ -43,7 +43,20 @@ const BULK_LIST_UNITS: u64 = 5_000;
 const LISTED: usize = 20;
 const DAY_S: u64 = 86_400;
 
-/// Profiles a value, a tag or a topic. It blocks.
+/// What the newest visible objects that contain a subject say about it.
+struct ProfileScan<'c> {
+    evidence: ProfileEvidence,
+    seen_with: Cooccurrences<'c>,
+    /// What each object calls the subject, by the object's UUID.
+    spellings: BTreeMap<String, Vec<String>>,
+    covered: Vec<VisibleObject>,
+    /// A row for each of the `covered` objects.
+    rows: Vec<ObjectRow>,
+    /// Whether older objects also match.
+    more: bool,
+}
+
+/// Builds the profile of a value, a tag or a topic from the newest objects that the reader may see. Blocks.
 pub fn profile(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -54,118 +67,196 @@ pub fn profile(
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
+
     let reader = &reader.of_all_formats().unmarked();
     let catalogue = ReferenceStore::new(context).catalogue()?;
-    let terms = subject.terms(&catalogue);
-    let topic_terms = [Vec::from_iter(terms.iter().filter(|term| !matches!(term, SearchTerm::Words(_))).cloned())];
-    let topic_matcher = TermMatcher::new(&topic_terms);
-    let query = Query { terms: vec![terms], ..Query::default() };
-    let whole_units_max = if matches!(subject, ProfileSubject::Value { .. }) { BULK_LIST_UNITS } else { u64::MAX };
-    let timeline = TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() };
-    let matcher = TermMatcher::new(&timeline.query.terms);
-    let mut evidence = ProfileEvidence::default();
-    let mut seen_with = Cooccurrences::new(&catalogue, subject.topic(&catalogue));
-    let mut spellings = BTreeMap::new();
-    let mut covered = Vec::new();
-    let mut objects = Vec::new();
-    let mut units = 0;
-    let mut more = false;
-    reader.timeline(&timeline, OBJECTS_MAX, |listed, shown| {
-        let Some(shown) = shown.filter(|shown| !reader.is_catalogue(shown)) else {
-            return Ok(ControlFlow::Continue(()));
-        };
-        let schema = context.access.formats().schema(&shown.view().share().media_type);
-        if let ProfileSubject::Name(_, phrase) = &subject
-            && !shown
-                .view()
-                .units()
-                .iter()
-                .any(|unit| has_own_words(schema, &unit, phrase) || !topic_matcher.values_in(schema, &unit).is_empty())
-        {
-            return Ok(ControlFlow::Continue(()));
-        }
-        more = objects.len() >= OBJECTS_MAX || units >= UNITS_MAX;
-        if more {
-            return Ok(ControlFlow::Break(()));
-        }
-        evidence.add(context, reader, &subject, schema, &shown)?;
-        spellings
-            .insert(listed.handle.object.uuid.hyphenated(), seen_with.add(&subject, &matcher, schema, shown.view()));
-        covered.push(listed);
-        objects.push(ObjectRow::of_view(context, &shown).with_origin(reader, shown.handle(), shown.grant())?);
-        units += shown.view().units().len();
-        Ok(ControlFlow::Continue(()))
-    })?;
+    let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
 
     let guard = context.publisher.benign.guard();
-    let value = matches!(subject, ProfileSubject::Value { .. }).then(|| parse_value(subject.name()).ok()).flatten();
-    // Only the hub's own organisation may learn which domains and networks belong to constituents.
-    let is_told =
-        |reason: &BenignReason| reason.category != BenignCategory::Own || reader.principal().client.kind.is_own();
-    let benign = value.and_then(|value| guard.check(&value)).filter(|reason| is_told(reason) || !objects.is_empty());
-    let benign = benign.map(|reason| if is_told(&reason) { reason.to_string() } else { "known as benign".to_owned() });
-    let assessment = evidence.assessment(context, reader, more)?;
-    let (exploited, exploitation) = exploitation(context, &subject)?;
+    let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
+    let assessment = scan.evidence.assessment(context, reader, scan.more)?;
+    let (exploited, mut summary) = exploitation(context, &subject)?;
+
     let coverage = ProfileCoverage {
-        objects: objects.len(),
-        more,
-        seen_with_objects: seen_with.objects,
+        objects: scan.rows.len(),
+        more: scan.more,
+        seen_with_objects: scan.seen_with.objects,
         incomplete: context.access.is_incomplete(),
     };
-    let reporters = reporters(&objects);
-    let sources = reader.sources(&covered)?;
-    let mut reported = exploitation + &reported(coverage, &reporters);
-    if sources.hubs() > 1 && sources.sources() < objects.len() {
-        reported += &format!(" They come from {sources}.");
+    let reporters = reporters(&scan.rows);
+    let sources = reader.sources(&scan.covered)?;
+    summary += &reported(coverage, &reporters);
+    if sources.hubs() > 1 && sources.sources() < scan.rows.len() {
+        summary += &format!(" They come from {sources}.");
     }
-    let (verdict, explanation) = match (benign, assessment) {
-        (Some(reason), _) => {
-            (ProfileVerdict::Benign, format!("It is {reason}, so it is never used for detection. {reported}"))
-        }
-        (None, Some(assessment)) => judged(&assessment, &reported),
-        _ if !exploited.is_empty() => (ProfileVerdict::Exploited, reported),
-        _ if objects.is_empty() => (ProfileVerdict::Unknown, reported),
-        _ if matches!(subject, ProfileSubject::Value { .. }) => {
-            (ProfileVerdict::Reported, format!("{reported} The value itself is not marked for detection."))
-        }
-        _ => (ProfileVerdict::Reported, reported),
-    };
-    let days = days(&objects);
-    objects.truncate(limit);
-    spellings.retain(|uuid, names| !names.is_empty() && objects.iter().any(|object| object.uuid == *uuid));
+    let (verdict, explanation) = decide_verdict(&subject, benign_reason, assessment, &exploited, coverage, summary);
 
-    let mut seen_with_topics = seen_with.topics();
-    let topic = subject.topic(&catalogue).or_else(|| take_named(&subject, &mut seen_with_topics));
-    let preferred = topic.as_ref().and_then(|topic| catalogue.entity(topic)).map(|entity| entity.topic.name.clone());
-    let name = preferred.or(seen_with.spelling.clone()).unwrap_or_else(|| subject.name().to_owned());
-    let topic = topic.filter(|topic| topic.kind == TopicKind::Technique || NAMED_KINDS.contains(&topic.kind));
-    let entity = match topic.and_then(|topic| Topic::new(topic.kind, &name)) {
-        Some(topic) => {
-            let has_mentions =
-                matches!(subject, ProfileSubject::Topic(_)) && topic.kind != TopicKind::Technique && !more;
-            let mentioned_in = if has_mentions { mentions(context, reader, &topic, &covered)? } else { Vec::new() };
-            Some(EntityProfile { spellings, mentioned_in, ..EntityProfile::new(&catalogue, &topic, &seen_with_topics) })
-        }
-        None => None,
-    };
+    // The counts cover all scanned objects, but only `limit` of them are listed.
+    let days = days(&scan.rows);
+    scan.rows.truncate(limit);
+    scan.spellings.retain(|uuid, names| !names.is_empty() && scan.rows.iter().any(|row| row.uuid == *uuid));
+
+    let mut seen_with_topics = scan.seen_with.topics();
+    let (name, entity) = identify_subject(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
+
     Ok(SubjectProfile {
         name,
         kind: subject.kind().to_owned(),
         verdict,
         explanation,
-        score: assessment.filter(|_| verdict != ProfileVerdict::Benign).map(|assessment| assessment.score()),
+        score: if verdict == ProfileVerdict::Benign { None } else { assessment.map(|assessment| assessment.score()) },
         exploited,
         coverage,
         entity,
         sources: sources.sources(),
         reporters,
         days,
-        sightings: evidence.sightings(),
+        sightings: scan.evidence.sightings(),
         seen_with_topics,
-        seen_with_values: seen_with.values(&guard),
-        objects,
-        sighting_target: evidence.sighting_target,
+        seen_with_values: scan.seen_with.values(&guard),
+        objects: scan.rows,
+        sighting_target: scan.evidence.sighting_target,
     })
+}
+
+/// Reads the objects that contain `subject`, newest first, until the limit on objects or on units is reached.
+fn scan_objects<'c>(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    catalogue: &'c ReferenceCatalogue,
+    subject: &ProfileSubject,
+) -> Result<ProfileScan<'c>, StoreError> {
+    let terms = subject.terms(catalogue);
+    let topic_terms = [Vec::from_iter(terms.iter().filter(|term| !matches!(term, SearchTerm::Words(_))).cloned())];
+    let topic_matcher = TermMatcher::new(&topic_terms);
+
+    // A value in a bulk list has nothing to do with the other entries, so such a list is not read whole.
+    let whole_units_max = if matches!(subject, ProfileSubject::Value { .. }) { BULK_LIST_UNITS } else { u64::MAX };
+    let query = Query { terms: vec![terms], ..Query::default() };
+    let timeline = TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() };
+    let matcher = TermMatcher::new(&timeline.query.terms);
+
+    let mut scan = ProfileScan {
+        evidence: ProfileEvidence::default(),
+        seen_with: Cooccurrences::new(catalogue, subject.topic(catalogue)),
+        spellings: BTreeMap::new(),
+        covered: Vec::new(),
+        rows: Vec::new(),
+        more: false,
+    };
+    let mut units_read = 0;
+    reader.timeline(&timeline, OBJECTS_MAX, |listed, object| {
+        let Some(object) = object.filter(|object| !reader.is_catalogue(object)) else {
+            return Ok(ControlFlow::Continue(()));
+        };
+        let schema = context.access.formats().schema(&object.view().share().media_type);
+        let units = object.view().units();
+
+        // A name does not count if it is only in a description that was copied from a catalogue.
+        if let ProfileSubject::Name(_, phrase) = subject {
+            let has_name = units
+                .iter()
+                .any(|unit| has_own_words(schema, &unit, phrase) || !topic_matcher.values_in(schema, &unit).is_empty());
+            if !has_name {
+                return Ok(ControlFlow::Continue(()));
+            }
+        }
+
+        if scan.rows.len() >= OBJECTS_MAX || units_read >= UNITS_MAX {
+            scan.more = true;
+            return Ok(ControlFlow::Break(()));
+        }
+
+        scan.evidence.add(context, reader, subject, schema, &object)?;
+        let names = scan.seen_with.add(subject, &matcher, schema, object.view());
+        scan.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
+        scan.covered.push(listed);
+        scan.rows.push(ObjectRow::of_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
+        units_read += units.len();
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(scan)
+}
+
+/// Says why a value is benign, as far as the reader may know it. `objects` are the visible objects that contain the value.
+fn find_benign_reason(
+    guard: &Guard,
+    reader: &Reader<'_>,
+    subject: &ProfileSubject,
+    objects: &[ObjectRow],
+) -> Option<String> {
+    let ProfileSubject::Value { name, .. } = subject else { return None };
+    let reason = guard.check(&parse_value(name).ok()?)?;
+
+    // Only the hub's own organisation may learn which domains and networks belong to constituents.
+    if reason.category != BenignCategory::Own || reader.principal().client.kind.is_own() {
+        return Some(reason.to_string());
+    }
+    if objects.is_empty() { None } else { Some("known as benign".to_owned()) }
+}
+
+/// Decides a profile's verdict, and extends the `summary` of its reports to an explanation.
+fn decide_verdict(
+    subject: &ProfileSubject,
+    benign_reason: Option<String>,
+    assessment: Option<ValueAssessment>,
+    exploited_lists: &[String],
+    coverage: ProfileCoverage,
+    summary: String,
+) -> (ProfileVerdict, String) {
+    // Being benign overrides whatever the reports say.
+    if let Some(reason) = benign_reason {
+        return (ProfileVerdict::Benign, format!("It is {reason}, so it is never used for detection. {summary}"));
+    }
+
+    // Only a value that some object marks for detection has an assessment.
+    if let Some(assessment) = assessment {
+        return judged(&assessment, &summary);
+    }
+
+    if !exploited_lists.is_empty() {
+        (ProfileVerdict::Exploited, summary)
+    } else if coverage.objects == 0 {
+        (ProfileVerdict::Unknown, summary)
+    } else if matches!(subject, ProfileSubject::Value { .. }) {
+        (ProfileVerdict::Reported, format!("{summary} The value itself is not marked for detection."))
+    } else {
+        (ProfileVerdict::Reported, summary)
+    }
+}
+
+/// Returns the subject's display name and, if it is an actor, malware, campaign or technique, its profile as an entity.
+///
+/// The entity takes over the spellings of `scan`, and is removed from `seen_with` if it is listed there.
+fn identify_subject(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    catalogue: &ReferenceCatalogue,
+    subject: &ProfileSubject,
+    scan: &mut ProfileScan<'_>,
+    seen_with: &mut Vec<Mention>,
+) -> Result<(String, Option<EntityProfile>), StoreError> {
+    let topic = subject.topic(catalogue).or_else(|| take_named(subject, seen_with));
+
+    // A catalogue's name goes before the spelling in the newest report, and that before the user's.
+    let name = match topic.as_ref().and_then(|topic| catalogue.entity(topic)) {
+        Some(entity) => entity.topic.name.clone(),
+        None => scan.seen_with.spelling.as_deref().unwrap_or(subject.name()).to_owned(),
+    };
+
+    let kind = match topic {
+        Some(topic) if topic.kind == TopicKind::Technique || NAMED_KINDS.contains(&topic.kind) => topic.kind,
+        _ => return Ok((name, None)),
+    };
+    let Some(named_topic) = Topic::new(kind, &name) else { return Ok((name, None)) };
+    let mut entity = EntityProfile::new(catalogue, &named_topic, seen_with);
+    entity.spellings = std::mem::take(&mut scan.spellings);
+
+    // If the scan has left reports out, they could not be told from mere mentions.
+    if matches!(subject, ProfileSubject::Topic(_)) && kind != TopicKind::Technique && !scan.more {
+        entity.mentioned_in = mentions(context, reader, &named_topic, &scan.covered)?;
+    }
+    Ok((name, Some(entity)))
 }
 
 /// Takes out the topic that reports know under the subject's name, although no catalogue does.
@@ -173,10 +264,8 @@ fn take_named(subject: &ProfileSubject, seen_with: &mut Vec<Mention>) -> Option<
     let ProfileSubject::Name(name, _) = subject else { return None };
     let (position, topic) = seen_with.iter().enumerate().find_map(|(position, mention)| {
         let kind = TopicKind::named(&mention.kind).filter(|kind| NAMED_KINDS.contains(kind))?;
-        Some((
-            position,
-            Topic::new(kind, name).filter(|topic| Topic::new(kind, &mention.name).as_ref() == Some(topic))?,
-        ))
+        let topic = Topic::new(kind, name)?;
+        if Topic::new(kind, &mention.name)? == topic { Some((position, topic)) } else { None }
     })?;
     seen_with.remove(position);
     Some(topic)
@@ -217,7 +306,7 @@ fn judged(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, Stri
 }
 
 fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
-    let countries = reporters.iter().filter_map(|it| it.imported_from.as_deref().or(it.country.as_deref()));
+    let countries = reporters.iter().filter_map(|tally| tally.imported_from.as_deref().or(tally.country.as_deref()));
     let countries = BTreeSet::from_iter(countries);
     let from = if countries.is_empty() { "" } else { " from " };
     let countries = Vec::from_iter(countries).join(", ");
@@ -241,7 +330,8 @@ fn reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
             last: *reported_at,
         });
         tally.objects += 1;
-        (tally.first, tally.last) = (tally.first.min(*reported_at), tally.last.max(*reported_at));
+        tally.first = tally.first.min(*reported_at);
+        tally.last = tally.last.max(*reported_at);
     }
     let mut tallies = Vec::from_iter(tallies.into_values());
     tallies.sort_by_key(|tally| tally.first);

@@ -137,19 +137,22 @@ impl SubjectProfile {
         fn cut<T>(list: &mut Vec<T>, length: usize) -> usize {
             list.drain(length.min(list.len())..).count()
         }
+
         let mut omitted = 0;
         if let Some(entity) = &mut self.entity {
             omitted += cut(&mut entity.catalogue_techniques, length) + cut(&mut entity.reported_techniques, length);
             omitted += cut(&mut entity.uses, length) + cut(&mut entity.used_by, length);
         }
+
         // Cut the rarest, and keep the groups of kinds.
-        let mut counts =
-            Vec::from_iter(self.seen_with_topics.iter().enumerate().map(|(at, it)| (Reverse(it.objects), at)));
+        let mut counts = Vec::from_iter(
+            self.seen_with_topics.iter().enumerate().map(|(position, topic)| (Reverse(topic.objects), position)),
+        );
         counts.sort_unstable();
         omitted += cut(&mut counts, length);
         let topics = std::mem::take(&mut self.seen_with_topics).into_iter().enumerate();
         self.seen_with_topics =
-            topics.filter(|(at, _)| counts.iter().any(|kept| kept.1 == *at)).map(|it| it.1).collect();
+            topics.filter(|(position, _)| counts.iter().any(|kept| kept.1 == *position)).map(|topic| topic.1).collect();
         omitted
     }
 }
@@ -172,7 +175,7 @@ impl ProfileVerdict {
 
 impl ProfileCoverage {
     /// Describes the gaps in coverage. Empty if there are none.
-    pub fn note(&self) -> String {
+    pub fn describe(&self) -> String {
         let Self { objects, more, seen_with_objects, incomplete } = *self;
         let notes = [
             more.then(|| format!("Only the newest {objects} objects are counted; older objects also match.")),

@@ -10,12 +10,13 @@ use cresset_interop::fields::texts;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, TopicKind, topics};
+use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
 use super::subject::ProfileSubject;
 use crate::mention::Mention;
-use crate::reference::{NAMED_KINDS, ReferenceCatalogue};
+use crate::reference::{Entity, NAMED_KINDS, ReferenceCatalogue};
 
 /// Further objects are ignored once this many units have been read, unless the subject is an actor, malware or campaign.
 const UNITS_MAX: usize = 5_000;
@@ -40,6 +41,17 @@ pub(super) struct Cooccurrences<'c> {
     pub(super) spelling: Option<String>,
 }
 
+/// The values and topics of one object.
+#[derive(Default)]
+struct ObjectContents {
+    values: BTreeSet<Observable>,
+    topics: BTreeSet<Topic>,
+    /// The topics that are the subject under whatever name, because their unit has one of its UUIDs.
+    subject_by_uuid: BTreeSet<Topic>,
+    /// The first plain tag that names the subject.
+    subject_tag: Option<String>,
+}
+
 /// For each item: how many objects contain it, and the item count of the smallest such object. Smaller objects win ties.
 struct CooccurrenceCounts<T>(BTreeMap<T, (usize, usize)>);
 
@@ -52,9 +64,14 @@ impl<T> Default for CooccurrenceCounts<T> {
 impl<T: Ord> CooccurrenceCounts<T> {
     fn add(&mut self, items: BTreeSet<T>) {
         let size = items.len();
-        for item in items.into_iter().filter(|_| size <= PER_OBJECT_MAX) {
+        if size > PER_OBJECT_MAX {
+            return;
+        }
+
+        for item in items {
             let (objects, smallest) = self.0.entry(item).or_insert((0, size));
-            (*objects, *smallest) = (*objects + 1, size.min(*smallest));
+            *objects += 1;
+            *smallest = size.min(*smallest);
         }
     }
 
@@ -82,7 +99,7 @@ impl<'c> Cooccurrences<'c> {
         }
     }
 
-    /// Counts an object, and returns what it calls the subject's topic.
+    /// Counts the values and topics of an object. Returns the names by which the object calls the subject.
     pub(super) fn add(
         &mut self,
         subject: &ProfileSubject,
@@ -90,60 +107,118 @@ impl<'c> Cooccurrences<'c> {
         schema: &dyn Schema,
         view: &VerifiedView,
     ) -> Vec<String> {
-        if self.units >= UNITS_MAX && !self.topic.as_ref().is_some_and(|topic| NAMED_KINDS.contains(&topic.kind)) {
+        // The profile of an actor, malware or campaign counts all of its reports.
+        let is_unlimited = self.topic.as_ref().is_some_and(|topic| NAMED_KINDS.contains(&topic.kind));
+        if self.units >= UNITS_MAX && !is_unlimited {
             return Vec::new();
         }
-        (self.units, self.objects) = (self.units + view.units().len(), self.objects + 1);
+        self.units += view.units().len();
+        self.objects += 1;
+
+        let contents = self.read_contents(subject, matcher, schema, view);
+        let subject_spellings = self.topic.as_ref().map(|topic| self.catalogue.spellings(topic)).unwrap_or_default();
+
+        let mut subject_names = Vec::new();
+        let mut other_topics = Vec::new();
+        for topic in &contents.topics {
+            let has_subject_uuid = contents.subject_by_uuid.contains(topic);
+            if has_subject_uuid || self.sought.contains(topic) {
+                subject_names.push(topic.name.clone());
+            }
+
+            // The subject does not occur together with itself, but its sub-techniques do.
+            let is_subject = has_subject_uuid || subject_spellings.contains(topic);
+            if !is_subject {
+                other_topics.push(self.catalogue.canonical(topic));
+            } else if self.spelling.is_none() {
+                self.spelling = Some(topic.name.clone());
+            }
+        }
+
+        self.values.add(contents.values);
+        self.topics.add(BTreeSet::from_iter(other_topics));
+        if subject_names.is_empty() { Vec::from_iter(contents.subject_tag) } else { subject_names }
+    }
+
+    /// Collects the values and topics that an object states beside the subject.
+    fn read_contents(
+        &mut self,
+        subject: &ProfileSubject,
+        matcher: &TermMatcher<'_>,
+        schema: &dyn Schema,
+        view: &VerifiedView,
+    ) -> ObjectContents {
         // In an IntelMQ batch, use only the matching events. `None` is the batch itself, whose tags apply to all events.
-        let events = (view.share().media_type == INTELMQ_MEDIA_TYPE).then(|| {
-            let matching = view.units().iter().filter(|unit| !matcher.values_in(schema, unit).is_empty());
-            BTreeSet::from_iter(matching.map(|unit| event_in_batch(&unit).cloned()))
-        });
-        let events = events.filter(|events| !events.contains(&None));
-        let mut values = BTreeSet::new();
-        let mut named = BTreeSet::new();
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        let mut matching_events = BTreeSet::new();
+        if is_batch {
+            for unit in view.units().iter().filter(|unit| !matcher.values_in(schema, unit).is_empty()) {
+                matching_events.insert(event_in_batch(&unit).cloned());
+            }
+        }
+        let skips_other_events = is_batch && !matching_events.contains(&None);
+
         let entity = self.topic.as_ref().and_then(|topic| self.catalogue.entity(topic));
-        let mut by_uuid = BTreeSet::new();
-        let mut by_tag = None;
         let cited = citations(schema, view.units());
+        let mut contents = ObjectContents::default();
         for (position, unit) in view.units().iter().enumerate() {
-            let is_elsewhere = |events: &BTreeSet<_>| {
-                event_in_batch(&unit).is_some_and(|event| !events.contains(&Some(event.clone())))
-            };
-            if events.as_ref().is_some_and(is_elsewhere) || schema.is_deleted(&unit) {
+            if skips_other_events
+                && let Some(event) = event_in_batch(&unit)
+                && !matching_events.contains(&Some(event.clone()))
+            {
                 continue;
             }
-            if values.len() <= PER_OBJECT_MAX && !cited.contains(&position) {
-                // Vulnerabilities are listed as topics.
-                let stated = stated_values(schema, &unit).filter(|it| !matches!(it, Observable::Vulnerability(_)));
-                values.extend(stated.filter(|value| !subject.is(value)));
+            if schema.is_deleted(&unit) {
+                continue;
             }
-            let found = topics(schema, &unit);
+
+            if contents.values.len() <= PER_OBJECT_MAX && !cited.contains(&position) {
+                for value in stated_values(schema, &unit) {
+                    // Vulnerabilities are listed as topics.
+                    if !matches!(value, Observable::Vulnerability(_)) && !subject.is(&value) {
+                        contents.values.insert(value);
+                    }
+                }
+            }
+
+            let unit_topics = topics(schema, &unit);
             if let Some(entity) = entity {
-                if unit.uuid.is_some_and(|uuid| entity.has_uuid(&uuid)) {
-                    by_uuid.extend(found.iter().filter(|topic| topic.kind == entity.topic.kind).cloned());
-                }
-                let is_own = |tag: &str| Topic::new(entity.topic.kind, tag).is_some_and(|it| self.sought.contains(&it));
-                by_tag = by_tag
-                    .or_else(|| texts(schema, &unit, FieldRoles::LABEL).find(|tag| is_own(tag)).map(String::from));
+                self.record_subject_names(&mut contents, entity, schema, &unit, &unit_topics);
             }
-            for topic in found.iter().filter(|topic| topic.kind == TopicKind::Technique) {
-                let name = self.techniques.entry(topic.clone()).or_default();
-                if topic.name.len() > name.len() {
-                    name.clone_from(&topic.name);
-                }
-            }
-            named.extend(found);
+            self.record_technique_names(&unit_topics);
+            contents.topics.extend(unit_topics);
         }
-        let spelled = named.iter().filter(|topic| self.sought.contains(topic) || by_uuid.contains(topic));
-        let spelled = Vec::from_iter(spelled.map(|topic| topic.name.clone()));
-        let own = self.topic.as_ref().map(|topic| self.catalogue.spellings(topic)).unwrap_or_default();
-        let (itself, others): (Vec<_>, Vec<_>) =
-            named.iter().partition(|topic| own.contains(topic) || by_uuid.contains(topic));
-        self.spelling = self.spelling.take().or_else(|| itself.first().map(|topic| topic.name.clone()));
-        self.values.add(values);
-        self.topics.add(others.into_iter().map(|topic| self.catalogue.canonical(topic)).collect());
-        if spelled.is_empty() { Vec::from_iter(by_tag) } else { spelled }
+        contents
+    }
+
+    /// Records whether a unit refers to the subject's `entity` by a UUID or by a plain tag.
+    fn record_subject_names(
+        &self,
+        contents: &mut ObjectContents,
+        entity: &Entity,
+        schema: &dyn Schema,
+        unit: &Unit,
+        unit_topics: &[Topic],
+    ) {
+        let kind = entity.topic.kind;
+        if unit.uuid.is_some_and(|uuid| entity.has_uuid(&uuid)) {
+            contents.subject_by_uuid.extend(unit_topics.iter().filter(|topic| topic.kind == kind).cloned());
+        }
+
+        if contents.subject_tag.is_none() {
+            let is_subject = |tag: &str| Topic::new(kind, tag).is_some_and(|topic| self.sought.contains(&topic));
+            contents.subject_tag = texts(schema, unit, FieldRoles::LABEL).find(|tag| is_subject(tag)).map(String::from);
+        }
+    }
+
+    /// Keeps the longest name of each technique among `topics`.
+    fn record_technique_names(&mut self, topics: &[Topic]) {
+        for topic in topics.iter().filter(|topic| topic.kind == TopicKind::Technique) {
+            let name = self.techniques.entry(topic.clone()).or_default();
+            if topic.name.len() > name.len() {
+                name.clone_from(&topic.name);
+            }
+        }
     }
 
     pub(super) fn values(&self, guard: &Guard) -> Vec<Mention> {
@@ -153,11 +228,16 @@ impl<'c> Cooccurrences<'c> {
 
     pub(super) fn topics(&self) -> Vec<Mention> {
         let ranked = Vec::from_iter(self.topics.ranked());
-        let of_kind = |kind| ranked.iter().filter(move |(topic, _)| topic.kind == kind).take(TOPICS_MAX);
-        let topics = TopicKind::ALL.into_iter().flat_map(of_kind);
-        let fullest = |topic: &Topic| self.techniques.get(topic).filter(|_| self.catalogue.entity(topic).is_none());
-        topics
-            .map(|(topic, objects)| Mention::new(topic.kind.name(), fullest(topic).unwrap_or(&topic.name), *objects))
-            .collect()
+        let mut mentions = Vec::new();
+        for kind in TopicKind::ALL {
+            for &(topic, objects) in ranked.iter().filter(|(topic, _)| topic.kind == kind).take(TOPICS_MAX) {
+                let name = match self.techniques.get(topic) {
+                    Some(fullest) if self.catalogue.entity(topic).is_none() => fullest,
+                    _ => &topic.name,
+                };
+                mentions.push(Mention::new(kind.name(), name, objects));
+            }
+        }
+        mentions
     }
 }

@@ -70,7 +70,7 @@ impl ProfileSubject {
         let topic = match &itself {
             Observable::Vulnerability(id) => Topic::new(TopicKind::Vulnerability, &id.to_string()),
             Observable::Text(_) => {
-                Topic::new(TopicKind::Technique, text).filter(|it| it.name.eq_ignore_ascii_case(text))
+                Topic::new(TopicKind::Technique, text).filter(|technique| technique.name.eq_ignore_ascii_case(text))
             }
             _ => None,
         };

@@ -43,9 +43,12 @@ pub(super) fn build(mut sources: Vec<ReferenceSource>, decisions: Vec<AliasDecis
 }
 
 impl CatalogueBuilder {
+    /// Adds the records of one catalogue. Each joins the entity that it describes, or becomes a new entity.
     fn add_records(&mut self, source: &ReferenceSource) {
         let (revoked, current): (Vec<KeyedRecord<'_>>, Vec<_>) =
             source.records.iter().partition(|(key, _)| source.successors.contains_key(*key));
+
+        // First the records whose UUID, ATT&CK id or preferred name is known already.
         let mut unmatched = Vec::new();
         for (key, record) in current {
             match self.same(key, record) {
@@ -53,15 +56,21 @@ impl CatalogueBuilder {
                 None => unmatched.push((key, record)),
             }
         }
+
+        // The other clusters of a galaxy may still join an entity through an alias.
         let similar = if source.is_galaxy() { self.best_matches(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
-            let by_attack = || {
-                let name = identity_of(record.kind, &record.name).filter(|_| source.is_galaxy())?;
-                self.attack_group(&name).filter(|position| !self.is_rejected(*position, &name))
-            };
-            let position = similar.get(key).copied().or_else(by_attack);
+            let mut position = similar.get(key).copied();
+            if position.is_none()
+                && source.is_galaxy()
+                && let Some(name) = identity_of(record.kind, &record.name)
+            {
+                position = self.attack_group(&name).filter(|group| !self.is_rejected(*group, &name));
+            }
             self.place(position, key, record, source);
         }
+
+        // Revoked records come last, so that they can join their successors.
         for (key, record) in revoked {
             let chain = std::iter::successors(source.successors.get(key), |key| source.successors.get(*key));
             let successor = chain.take(SUCCESSORS_MAX).find_map(|key| self.with_uuid(key, record.kind));
@@ -88,7 +97,7 @@ impl CatalogueBuilder {
 
     fn with_uuid(&self, key: &str, kind: TopicKind) -> Option<usize> {
         self.position_of(key)
-            .filter(|position| self.catalogue.entities.get(*position).is_some_and(|it| it.topic.kind == kind))
+            .filter(|position| self.catalogue.entities.get(*position).is_some_and(|entity| entity.topic.kind == kind))
     }
 
     fn position_of(&self, key: &str) -> Option<usize> {
@@ -97,37 +106,59 @@ impl CatalogueBuilder {
 
     fn same(&self, key: &str, record: &ReferenceRecord) -> Option<usize> {
         let named = |name: &str| self.catalogue.by_name.get(&identity_of(record.kind, name)?).copied();
-        let by_name = || named(&record.name).filter(|_| record.kind != TopicKind::Technique);
+        let by_name = || if record.kind == TopicKind::Technique { None } else { named(&record.name) };
         self.with_uuid(key, record.kind).or_else(|| named(record.id.as_deref()?)).or_else(by_name)
     }
 
     /// Pairs clusters with entities that their galaxy does not describe yet, by the number of names that they share.
     fn best_matches(&self, clusters: &[KeyedRecord<'_>], source: &ReferenceSource) -> BTreeMap<String, usize> {
-        let ReferenceCatalogue { entities, by_name, by_alias, .. } = &self.catalogue;
         let mut claims = BTreeMap::<usize, Vec<(usize, &String)>>::new();
         for (key, record) in clusters.iter().filter(|(_, record)| record.kind != TopicKind::Technique) {
-            let Some(own) = identity_of(record.kind, &record.name) else { continue };
-            let aliases = record.aliases.iter().filter_map(|alias| identity_of(record.kind, alias));
-            let names = BTreeSet::from_iter(aliases.chain([own.clone()]));
-            let candidates =
-                names.iter().filter_map(|name| by_name.get(name)).chain(by_alias.get(&own).into_iter().flatten());
-            let is_free = |position: &usize| {
-                entities.get(*position).is_some_and(|it| !it.sources.contains(&source.name))
-                    && !self.is_rejected(*position, &own)
-            };
-            let shared = |position: usize| {
-                let has = |name: &&String| {
-                    by_name.get(*name) == Some(&position)
-                        || by_alias.get(*name).is_some_and(|all| all.contains(&position))
-                };
-                (names.iter().filter(has).count(), position)
-            };
-            let candidates = BTreeSet::from_iter(candidates.copied().filter(is_free));
-            if let Some((count, position)) = single_best(candidates.into_iter().map(shared).collect()) {
-                claims.entry(position).or_default().push((count, *key));
+            if let Some((shared_names, position)) = self.find_closest_entity(record, source) {
+                claims.entry(position).or_default().push((shared_names, *key));
             }
         }
-        claims.into_iter().filter_map(|(position, claims)| Some((single_best(claims)?.1.clone(), position))).collect()
+
+        // The cluster must also be the entity's best match.
+        let mut matches = BTreeMap::new();
+        for (position, claimants) in claims {
+            if let Some((_, key)) = single_best(claimants) {
+                matches.insert(key.clone(), position);
+            }
+        }
+        matches
+    }
+
+    /// Finds the entity that shares the most names with a cluster. Returns the number of those names and the entity's position,
+    /// or `None` for a tie.
+    fn find_closest_entity(&self, cluster: &ReferenceRecord, source: &ReferenceSource) -> Option<(usize, usize)> {
+        let ReferenceCatalogue { entities, by_name, by_alias, .. } = &self.catalogue;
+        let preferred = identity_of(cluster.kind, &cluster.name)?;
+        let mut names =
+            BTreeSet::from_iter(cluster.aliases.iter().filter_map(|alias| identity_of(cluster.kind, alias)));
+        names.insert(preferred.clone());
+
+        // Sharing an alias is not enough: the preferred name of one must be a name of the other.
+        let mut candidates = BTreeSet::from_iter(names.iter().filter_map(|name| by_name.get(name)).copied());
+        if let Some(positions) = by_alias.get(&preferred) {
+            candidates.extend(positions);
+        }
+
+        let mut scored = Vec::new();
+        for position in candidates {
+            let Some(entity) = entities.get(position) else { continue };
+            if entity.sources.contains(&source.name) || self.is_rejected(position, &preferred) {
+                continue;
+            }
+            let shared_names = names.iter().filter(|name| self.entity_has_name(position, name)).count();
+            scored.push((shared_names, position));
+        }
+        single_best(scored)
+    }
+
+    fn entity_has_name(&self, position: usize, name: &str) -> bool {
+        self.catalogue.by_name.get(name) == Some(&position)
+            || self.catalogue.by_alias.get(name).is_some_and(|positions| positions.contains(&position))
     }
 
     /// The actor to which ATT&CK gives an alias, if it is exactly one.
@@ -139,7 +170,8 @@ impl CatalogueBuilder {
         let mut groups = self.catalogue.by_alias.get(key)?.iter().copied().filter(|position| {
             self.catalogue.entities.get(*position).is_some_and(|entity| entity.aliases.iter().any(is_from_attack))
         });
-        groups.next().filter(|_| groups.next().is_none())
+        let group = groups.next()?;
+        if groups.next().is_some() { None } else { Some(group) }
     }
 
     fn settle_shared_aliases(&mut self) {
@@ -158,12 +190,16 @@ impl CatalogueBuilder {
         })
     }
 
+    /// Merges a catalogue's record into the entity at `position`, and indexes the entity under the record's UUID
+    /// and names.
     fn absorb(&mut self, position: usize, key: &str, record: &ReferenceRecord, source: &ReferenceSource) {
         let Some(entity) = self.catalogue.entities.get_mut(position) else { return };
         if let Ok(uuid) = ObjectUuid::parse_hyphenated(key) {
             entity.uuids.insert(uuid);
             self.by_uuid.entry(uuid).or_insert(position);
         }
+
+        // Earlier records take precedence, so this one only fills gaps.
         if entity.id.is_none() {
             entity.id.clone_from(&record.id);
         }
@@ -176,14 +212,25 @@ impl CatalogueBuilder {
             entity.tactics.clone_from(&record.tactics);
             entity.domain.clone_from(&record.domain);
         }
-        let is_named = record.kind != TopicKind::Technique;
-        for name in record.id.iter().chain(is_named.then_some(&record.name)) {
-            if let Some(identity) = identity_of(record.kind, name) {
-                self.catalogue.by_name.entry(identity).or_insert(position);
+
+        if let Some(id) = &record.id {
+            self.index_name(position, record.kind, id);
+        }
+
+        // Techniques are known only by their ids.
+        if record.kind != TopicKind::Technique {
+            self.index_name(position, record.kind, &record.name);
+            self.add_alias(position, &record.name, &source.name);
+            for alias in &record.aliases {
+                self.add_alias(position, alias, &source.name);
             }
         }
-        for name in [&record.name].into_iter().chain(&record.aliases).filter(|_| is_named) {
-            self.add_alias(position, name, &source.name);
+    }
+
+    /// Lets `name` lead to the entity at `position`, unless another entity has it already.
+    fn index_name(&mut self, position: usize, kind: TopicKind, name: &str) {
+        if let Some(identity) = identity_of(kind, name) {
+            self.catalogue.by_name.entry(identity).or_insert(position);
         }
     }
 
@@ -200,19 +247,25 @@ impl CatalogueBuilder {
         Some(())
     }
 
+    /// Adds what a catalogue says that each entity uses, and the columns of its matrices. All entities must exist
+    /// by now.
     fn add_uses_and_tactics(&mut self, source: &ReferenceSource) {
-        // What a revoked entry used is history.
-        for (user, used) in source.uses.iter().filter(|(user, _)| !source.successors.contains_key(*user)) {
-            let used = Vec::from_iter(used.iter().filter_map(|key| self.position_of(key)));
-            let Some(entity) = self.position_of(user).and_then(|at| self.catalogue.entities.get_mut(at)) else {
+        for (user, used_keys) in &source.uses {
+            // What a revoked entry used no longer counts.
+            if source.successors.contains_key(user) {
                 continue;
-            };
+            }
+            let used = Vec::from_iter(used_keys.iter().filter_map(|key| self.position_of(key)));
+            let Some(position) = self.position_of(user) else { continue };
+            let Some(entity) = self.catalogue.entities.get_mut(position) else { continue };
+
             // A galaxy's relations are mostly an older copy of ATT&CK's.
             if !used.is_empty() && (!source.is_galaxy() || entity.uses.is_empty()) {
                 entity.uses.extend(used);
                 add_once(&mut entity.uses_from, &source.name);
             }
         }
+
         for (domain, columns) in source.matrices.values() {
             for (id, name) in columns.iter().filter_map(|uuid| source.tactics.get(uuid)) {
                 let tactic = Tactic { domain: domain.clone(), id: id.clone(), name: name.clone() };
@@ -228,13 +281,15 @@ impl CatalogueBuilder {
         let topic = Topic::parse(&decision.topic)?;
         let kind = topic.kind;
         let alias = identity_of(kind, &decision.alias)?;
-        let known = self.catalogue.positions(identity(&topic));
-        let known = known.first().copied().filter(|_| known.len() == 1);
+        let positions = self.catalogue.positions(identity(&topic));
+        let known = if positions.len() == 1 { positions.first().copied() } else { None };
+
         if decision.added {
             let position = known.unwrap_or_else(|| self.create(topic, None));
             self.catalogue.by_name.insert(alias, position);
             return self.add_alias(position, &decision.alias, OPERATOR);
         }
+
         let position = known?;
         let entity = self.catalogue.entities.get_mut(position).filter(|entity| identity(&entity.topic) != alias)?;
         entity.aliases.retain(|other| identity_of(kind, &other.name).as_ref() != Some(&alias));

@@ -78,6 +78,7 @@ impl ReferenceCatalogue {
             terms.extend(self.title_names(entity).iter().map(String::as_str).filter_map(in_headline));
             return terms;
         }
+
         let name = topic.name.as_str();
         let whole = (name.chars().count() >= TITLE_NAME_CHARS_MIN).then_some(name);
         let bare = without_group(name).filter(|bare| bare.chars().count() >= BARE_NAME_CHARS_MIN);
@@ -90,27 +91,41 @@ impl ReferenceCatalogue {
     pub(super) fn title_names(&self, entity: &Entity) -> Vec<String> {
         let preferred = entity.topic.name.as_str();
         if entity.topic.kind != TopicKind::Actor {
-            // The galaxies of malware have too many ordinary words to list them.
-            let is_listed = |name: &str| name == preferred && entity.id.is_some();
-            let word_chars_min = |name: &str| if is_listed(name) { PREFERRED_WORD_CHARS_MIN } else { usize::MAX };
+            // The galaxies of malware have too many ordinary words to list them. So a single plain word counts only as the
+            // preferred name of an entry in ATT&CK.
+            let word_chars_min = |name: &str| {
+                if name == preferred && entity.id.is_some() { PREFERRED_WORD_CHARS_MIN } else { usize::MAX }
+            };
             let names = entity.own_names().filter(|name| is_distinctive(name, word_chars_min(name)));
             return names.map(str::to_owned).collect();
         }
-        let is_malware =
-            |name: &str| identity_of(TopicKind::Malware, name).is_some_and(|key| self.by_name.contains_key(&key));
-        let own = without_group(preferred).unwrap_or(preferred);
-        let aliases = entity.own_names().flat_map(|name| std::iter::once(name).chain(without_group(name)));
-        let aliases = aliases.filter(|name| is_distinctive(name, ALIAS_WORD_CHARS_MIN) && !is_malware(name));
-        let mut names =
-            Vec::from_iter(aliases.flat_map(|name| std::iter::once(name.to_owned()).chain(in_one_word(name))));
-        if is_distinctive(own, PREFERRED_WORD_CHARS_MIN) {
-            names.push(own.to_owned());
-        } else {
-            names.extend(ACTOR_WORDS.map(|word| format!("{own} {word}")));
+
+        let mut names = Vec::new();
+        for name in entity.own_names() {
+            for spelling in std::iter::once(name).chain(without_group(name)) {
+                // A title with the name of malware need not be about the actor of that name.
+                if is_distinctive(spelling, ALIAS_WORD_CHARS_MIN) && !self.is_malware_name(spelling) {
+                    names.push(spelling.to_owned());
+                    names.extend(in_one_word(spelling));
+                }
+            }
         }
+
+        // An ordinary word names an actor only before a word such as "group".
+        let bare_name = without_group(preferred).unwrap_or(preferred);
+        if is_distinctive(bare_name, PREFERRED_WORD_CHARS_MIN) {
+            names.push(bare_name.to_owned());
+        } else {
+            names.extend(ACTOR_WORDS.map(|word| format!("{bare_name} {word}")));
+        }
+
         names.sort_unstable();
         names.dedup();
         names
+    }
+
+    fn is_malware_name(&self, name: &str) -> bool {
+        identity_of(TopicKind::Malware, name).is_some_and(|key| self.by_name.contains_key(&key))
     }
 
     /// The alternative terms of the objects that state a topic: its spellings and UUIDs, and those of its sub-techniques.
@@ -118,22 +133,21 @@ impl ReferenceCatalogue {
         let entity = self.entity(topic);
         let children = entity.map(|entity| self.sub_techniques(entity)).unwrap_or_default();
         let mut topics = BTreeSet::from_iter(self.spellings(topic));
-        let ids = topics.iter().filter_map(|it| it.key().strip_prefix("technique:")).filter(|id| !id.contains('.'));
-        // Former ids have sub-techniques only if they were asked for: most are the predecessors of one sub-technique.
-        let parents =
-            ids.filter(|id| topic.key().ends_with(id) || entity.is_some_and(|it| it.id.as_deref() == Some(id)));
-        let assumed =
-            parents.flat_map(|id| (1..=SUB_TECHNIQUES_ASSUMED).map(move |number| format!("{id}.{number:03}")));
-        let assumed = Vec::from_iter(assumed.filter_map(|id| Topic::new(TopicKind::Technique, &id)));
+        let assumed = assume_sub_techniques(topic, entity, &topics);
         topics.extend(children.iter().flat_map(|child| self.spellings(&child.topic)).chain(assumed));
 
-        let uuids = entity.into_iter().chain(children).flat_map(|entity| &entity.uuids);
+        let mut terms = Vec::from_iter(topics.into_iter().map(SearchTerm::Topic));
+        for known in entity.into_iter().chain(children) {
+            terms.extend(known.uuids.iter().copied().map(SearchTerm::Element));
+        }
+
         // Many reports name their actor only in a plain tag. The names of software are too often ordinary words for that.
-        let tags = entity.filter(|_| topic.kind == TopicKind::Actor).into_iter().flat_map(Entity::own_names);
-        (topics.into_iter().map(SearchTerm::Topic))
-            .chain(uuids.copied().map(SearchTerm::Element))
-            .chain(tags_of(tags).into_iter().map(SearchTerm::Tag))
-            .collect()
+        if topic.kind == TopicKind::Actor
+            && let Some(entity) = entity
+        {
+            terms.extend(tags_of(entity.own_names()).into_iter().map(SearchTerm::Tag));
+        }
+        terms
     }
 
     /// The [terms](Self::stated_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
@@ -157,7 +171,7 @@ impl ReferenceCatalogue {
     /// The sub-techniques of a technique, in the order of their ids.
     pub fn sub_techniques(&self, parent: &Entity) -> Vec<&Entity> {
         let is_child =
-            |entity: &&Entity| entity.topic.key().rsplit_once('.').is_some_and(|it| it.0 == parent.topic.key());
+            |entity: &&Entity| entity.topic.key().rsplit_once('.').is_some_and(|parts| parts.0 == parent.topic.key());
         sorted(self.entities().filter(is_child))
     }
 
@@ -219,6 +233,22 @@ impl ReferenceCatalogue {
     fn at(&self, positions: impl IntoIterator<Item = usize>) -> Vec<&Entity> {
         positions.into_iter().filter_map(|position| self.entities.get(position)).collect()
     }
+}
+
+/// Lists the sub-techniques that a technique with these `spellings` may have, whether or not a catalogue knows them.
+fn assume_sub_techniques(topic: &Topic, entity: Option<&Entity>, spellings: &BTreeSet<Topic>) -> Vec<Topic> {
+    let current_id = entity.and_then(|entity| entity.id.as_deref());
+    let mut assumed = Vec::new();
+    for id in spellings.iter().filter_map(|spelling| spelling.key().strip_prefix("technique:")) {
+        // Former ids have sub-techniques only if they were asked for: most are the predecessors of one sub-technique.
+        let is_parent = !id.contains('.') && (topic.key().ends_with(id) || current_id == Some(id));
+        if is_parent {
+            for number in 1..=SUB_TECHNIQUES_ASSUMED {
+                assumed.extend(Topic::new(TopicKind::Technique, &format!("{id}.{number:03}")));
+            }
+        }
+    }
+    assumed
 }
 
 /// The term of the objects that have a name in their title, or within another name.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use cresset_gateway::outbound_section;
 use serde::Deserialize;
 
-use crate::source_section::{SourceLocation, check_sections, interval, some_duration};
+use crate::source_section::{SourceLocation, check_sections, deserialize_optional_duration, interval};
 
 /// Default polling interval for URLs, in seconds. Catalogues are large and change slowly.
 const URL_EVERY_S: u64 = 86_400;
@@ -22,7 +22,7 @@ outbound_section! {
         /// Instead of `url`: a file, which is loaded again when it changes.
         pub file: Option<PathBuf>,
         /// Seconds between downloads, or between checks of the file.
-        #[serde(default, deserialize_with = "some_duration")]
+        #[serde(default, deserialize_with = "deserialize_optional_duration")]
         pub every: Option<u64>,
     }
     paths: file
@@ -40,5 +40,8 @@ impl ReferenceConfig {
 
 /// Validates the sections. The error names the invalid section and the reason.
 pub fn check_sources(sources: &[ReferenceConfig]) -> Result<(), String> {
-    check_sections("reference", sources.iter().map(|it| (it.name.as_str(), it.every, it.location().err())))
+    check_sections(
+        "reference",
+        sources.iter().map(|source| (source.name.as_str(), source.every, source.location().err())),
+    )
 }

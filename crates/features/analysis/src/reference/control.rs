@@ -47,41 +47,43 @@ async fn status(State(store): State<ReferenceStore>) -> ApiResult<ReferenceStatu
 
 async fn import(
     State(store): State<ReferenceStore>,
-    Extension(orders): Extension<OperatorActionLog>,
+    Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     Params(ImportQuery { force }): Params<ImportQuery>,
     body: Body,
 ) -> ApiResult<ReferenceImportResponse> {
     let uid = caller.person()?;
     let mut file = BodyReader { chunks: body.into_data_stream(), chunk: Bytes::new() };
+
     // This task also receives the body, so it must not block while waiting for it.
-    let answer = blocking(move || {
-        let answer = store.import(&mut file, force);
+    let result = blocking(move || {
+        let result = store.import(&mut file, force);
         // A client that is still sending would see a closed socket in place of the refusal.
         let _ = io::copy(&mut file.take(FILE_BYTES_MAX as u64), &mut io::sink());
-        answer
+        result
     })
     .await?;
-    let change = format!("{} added, {} removed{}", answer.added, answer.removed, if force { ", forced" } else { "" });
-    block_in_place(|| orders.note(uid, format!("import reference data: {}", answer.catalogue.name), change));
-    Ok(Json(answer))
+
+    let change = format!("{} added, {} removed{}", result.added, result.removed, if force { ", forced" } else { "" });
+    block_in_place(|| action_log.note(uid, format!("import reference data: {}", result.catalogue.name), change));
+    Ok(Json(result))
 }
 
 async fn remove(
     State(store): State<ReferenceStore>,
-    Extension(orders): Extension<OperatorActionLog>,
+    Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     Path(name): Path<String>,
 ) -> ApiResult<ReferenceStatus> {
     let uid = caller.person()?;
     let status = block_in_place(|| store.remove(&name))?;
-    block_in_place(|| orders.note(uid, format!("remove reference data: {name}"), "removed".to_owned()));
+    block_in_place(|| action_log.note(uid, format!("remove reference data: {name}"), "removed".to_owned()));
     Ok(Json(status))
 }
 
 async fn decide(
     State(store): State<ReferenceStore>,
-    Extension(orders): Extension<OperatorActionLog>,
+    Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     body: Body,
 ) -> ApiResult<ReferenceStatus> {
@@ -90,7 +92,7 @@ async fn decide(
     let status = block_in_place(|| store.decide(&request))?;
     // The record of actions cannot be erased, so it gets no names.
     let change = format!("{} decisions in force", status.aliases.len());
-    block_in_place(|| orders.note(uid, format!("{} an alias", request.action.name()), change));
+    block_in_place(|| action_log.note(uid, format!("{} an alias", request.action.name()), change));
     Ok(Json(status))
 }
 

@@ -22,21 +22,28 @@ impl ReferenceCatalogue {
         each_word(text, |_, range| words.push(range));
         words.truncate(TEXT_WORDS_MAX);
         let whole = NormalisedWords::of(text);
-        let is_in_text = |name: &String| Phrase::of(name).is_some_and(|phrase| whole.contain(&phrase));
+
+        // Try each run of a few consecutive words as a name.
         let mut found = Vec::new();
         for (number, first) in words.iter().enumerate() {
-            let ends = words.iter().skip(number).take(NAME_WORDS_MAX);
-            for written in ends.filter_map(|last| text.get(first.start..last.end)) {
-                let is_written = |name: &String| Phrase::of(name) == Phrase::of(written);
-                let topics = [TopicKind::Actor, TopicKind::Malware].map(|kind| Topic::new(kind, written));
-                let entities = topics.iter().flatten().filter_map(|topic| self.entity(topic));
-                let named = entities.filter(|entity| {
-                    self.title_names(entity).iter().any(is_written) || with_malware_word(entity).iter().any(is_in_text)
-                });
-                found.extend(named.filter(|_| !is_generic(written)).map(|entity| entity.topic.clone()));
+            for last in words.iter().skip(number).take(NAME_WORDS_MAX) {
+                let Some(name) = text.get(first.start..last.end) else { continue };
+                for kind in [TopicKind::Actor, TopicKind::Malware] {
+                    found.extend(self.find_distinctive_topic(kind, name, &whole));
+                }
             }
         }
         found
+    }
+
+    /// Finds the entity called `name`, unless the name could have another meaning in `text`.
+    fn find_distinctive_topic(&self, kind: TopicKind, name: &str, text: &NormalisedWords) -> Option<Topic> {
+        let entity = self.entity(&Topic::new(kind, name)?)?;
+        let is_name = |known: &String| Phrase::of(known) == Phrase::of(name);
+        let is_in_text = |known: &String| Phrase::of(known).is_some_and(|phrase| text.contain(&phrase));
+
+        let is_meant = self.title_names(entity).iter().any(is_name) || with_malware_word(entity).iter().any(is_in_text);
+        if is_meant && !is_generic(name) { Some(entity.topic.clone()) } else { None }
     }
 
     /// The terms of the reports that share a name. Titles count only for names that can hardly mean anything else.
@@ -61,12 +68,13 @@ impl ReferenceCatalogue {
     /// report, usually a new family of malware.
     pub(crate) fn subject_tag(&self, tag: &str, title: &str) -> Option<Topic> {
         let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && is_coined(tag);
-        Topic::new(TopicKind::Malware, tag).filter(|_| is_subject && self.named(tag).is_empty())
+        if is_subject && self.named(tag).is_empty() { Topic::new(TopicKind::Malware, tag) } else { None }
     }
 
     /// Whether both lists have known actors, and none of the first shares a name with one of the second.
     pub(crate) fn are_different_actors(&self, one: &[Topic], other: &[Topic]) -> bool {
-        let [one, other] = [one, other].map(|topics| Vec::from_iter(topics.iter().flat_map(|it| self.resolve(it))));
+        let [one, other] =
+            [one, other].map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.resolve(topic))));
         let overlaps = |one: &Entity| other.iter().any(|other| includes(one, other) || includes(other, one));
         !one.is_empty() && !other.is_empty() && !one.iter().copied().any(overlaps)
     }

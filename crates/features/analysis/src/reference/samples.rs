@@ -52,12 +52,15 @@ pub(crate) fn attack() -> Vec<Value> {
     let owl = group(2, "G9002", "Marsh Owl", json!(["Wet Steppe"]));
     let tribe = group(3, "G9003", "Glass Tribe", json!(["APT93"]));
     let branch = group(4, "G9004", "Heron Finance", json!([]));
+
     let shell = technique(11, "T1601.001", "Shell", "execution");
     let former = technique(12, "T1686", "Shell", "execution");
+
     let tactic =
         |number, name, short| entry("x-mitre-tactic", number, "TA9000", name, &json!({ "x_mitre_shortname": short }));
     let tactics = [tactic(5, "Initial Access", "initial-access"), tactic(6, "Execution", "execution")];
     let columns = json!({ "tactic_refs": [tactics[0]["id"], tactics[1]["id"]] });
+
     let mut objects = vec![
         entry("x-mitre-matrix", 7, "enterprise-attack", "Enterprise", &columns),
         technique(10, "T1601", "Interpreter", "execution"),
@@ -68,6 +71,7 @@ pub(crate) fn attack() -> Vec<Value> {
         let used = technique(number, &format!("T16{number}"), "Lure", "initial-access");
         objects.extend([link(100 + number, &owl, "uses", &used), used]);
     }
+
     objects.extend([heron, owl, tribe, branch, shell, former].into_iter().chain(tactics));
     objects
 }

@@ -111,12 +111,13 @@ pub(super) fn summary(description: &str) -> String {
     let mut plain = String::new();
     while let Some(at) = ["(Citation:", "](http"].into_iter().filter_map(|start| rest.find(start)).min() {
         let (before, markup) = rest.split_at(at);
-        match before.rsplit_once('[').filter(|_| markup.starts_with(']')) {
-            Some((text, label)) => plain.extend([text, label]),
-            None => plain.push_str(before),
+        match before.rsplit_once('[') {
+            Some((text, label)) if markup.starts_with(']') => plain.extend([text, label]),
+            _ => plain.push_str(before),
         }
         rest = markup.split_once(')').map_or("", |(_, after)| after);
     }
+
     let plain = (plain + rest).replace("<code>", "").replace("</code>", "");
     let plain = Vec::from_iter(plain.split_whitespace()).join(" ");
     match beginning(&plain, DESCRIPTION_CHARS_MAX) {

@@ -55,6 +55,7 @@ impl ReferenceStore {
         if let Some((_, catalogue)) = cache.as_ref().filter(|(cached, _)| *cached == revision) {
             return Ok(catalogue.clone());
         }
+
         *cache = None;
         let mut sources = Vec::new();
         for name in self.rows.names(SOURCES)? {
@@ -68,15 +69,18 @@ impl ReferenceStore {
     pub fn import(&self, file: impl Read, force: bool) -> Result<ReferenceImportResponse, ServiceError> {
         let file = parse(file).map_err(refused)?;
         let complete = file.is_complete;
+
         let _writing = WRITING.lock();
         let old = self.stored(&file.name)?;
         if old.is_none() && self.rows.names(SOURCES)?.len() >= SOURCES_MAX {
             let problem = format!("{SOURCES_MAX} catalogues are loaded already");
             return Err(refused(Problem::hinted(problem, "remove one with `cresset reference remove NAME`")));
         }
+
         let old = old.unwrap_or_else(|| ReferenceSource { name: file.name.clone(), ..ReferenceSource::default() });
         let added = file.records.keys().filter(|key| !old.records.contains_key(*key)).count();
         let removed = old.records.keys().filter(|key| complete && !file.records.contains_key(*key)).count();
+
         let mut new = if complete {
             if !force {
                 check_successor(&old, &file, removed).map_err(refused)?;
@@ -91,13 +95,16 @@ impl ReferenceStore {
             let problem = format!("it would have more than {RECORDS_MAX} entries or {LINKS_MAX} relationships");
             return Err(refused(Problem::hinted(problem, "remove it with `cresset reference remove NAME` first")));
         }
+
+        // Importing the same file again changes nothing, not even the time of loading.
         if new != old {
             new.loaded = self.hub.now().0;
             self.write(format!("{SOURCES}{}", new.name), Some(&new))?;
         }
         let catalogue = ReferenceSourceStatus::of(&new);
+
+        // Rebuild the merged catalogue now, so that no reader waits for that. Free the two large copies first.
         drop((old, new));
-        // Build it now, so that no reader waits for that.
         self.catalogue()?;
         Ok(ReferenceImportResponse { catalogue, complete, added, removed })
     }
@@ -116,46 +123,40 @@ impl ReferenceStore {
     /// Adds or rejects an alias, or takes such a decision back.
     pub fn decide(&self, request: &AliasRequest) -> Result<ReferenceStatus, ServiceError> {
         let topic = Topic::parse(&request.topic).filter(|topic| NAMED_KINDS.contains(&topic.kind));
-        let topic = topic.ok_or_else(|| {
-            ServiceError::usage(format!("{} is not an actor, a malware family or a campaign", quoted(&request.topic)))
-                .hint("write KIND:NAME, such as `actor:APT28`")
-        })?;
-        let alias = checked_name(&request.alias).and_then(|name| Some((identity_of(topic.kind, &name)?, name)));
-        let (key, alias) =
-            alias.ok_or_else(|| ServiceError::usage("an alias needs a letter or digit, and at most 200 bytes"))?;
+        let Some(topic) = topic else {
+            let reason = format!("{} is not an actor, a malware family or a campaign", quoted(&request.topic));
+            return Err(ServiceError::usage(reason).hint("write KIND:NAME, such as `actor:APT28`"));
+        };
+        let invalid_alias = || ServiceError::usage("an alias needs a letter or digit, and at most 200 bytes");
+        let alias = checked_name(&request.alias).ok_or_else(invalid_alias)?;
+        let key = identity_of(topic.kind, &alias).ok_or_else(invalid_alias)?;
+
         let _writing = WRITING.lock();
         let catalogue = self.catalogue()?;
-        if let candidates @ [_, _, ..] = catalogue.resolve(&topic).as_slice() {
-            let names = Vec::from_iter(candidates.iter().map(|entity| quoted(&written(&entity.topic))));
-            let ambiguous = ServiceError::usage(format!("{} is an alias of several", quoted(&topic.name)));
-            return Err(ambiguous.hint(format!("name one of {}", names.join(", "))));
-        }
-        let entity = catalogue.entity(&topic);
+        check_unambiguous(&catalogue, &topic)?;
+        let known_aliases = catalogue.entity(&topic).map(|entity| entity.aliases.as_slice()).unwrap_or_default();
         let topic = catalogue.canonical(&topic);
         let mut decisions = self.decisions()?;
-        let before = decisions.len();
-        // A name that is added to one entity is taken from any other to which it was added.
-        decisions.retain(|earlier| {
-            let Some(of) = Topic::parse(&earlier.topic) else { return false };
-            let is_same_entity = identity(&catalogue.canonical(&of)) == identity(&topic);
-            identity_of(of.kind, &earlier.alias).as_ref() != Some(&key)
-                || !(is_same_entity || (earlier.added && request.action == AliasAction::Add))
-        });
-        let was_decided = decisions.len() < before;
-        let mut aliases = entity.into_iter().flat_map(|entity| &entity.aliases);
-        let is_alias = aliases.any(|known| identity_of(topic.kind, &known.name).as_ref() == Some(&key));
-        let both = format!("{} for {}", quoted(&alias), quoted(&topic.name));
+        if key == identity(&topic) {
+            return Err(ServiceError::usage(format!("{} is its preferred name", quoted(&alias))));
+        }
+
+        // Every action first takes back the earlier decisions that it replaces. A reset does nothing else.
+        let count_before = decisions.len();
+        decisions.retain(|earlier| !is_superseded(earlier, &catalogue, &topic, &key, request.action));
+        let was_decided = decisions.len() < count_before;
+
+        let is_alias = known_aliases.iter().any(|known| identity_of(topic.kind, &known.name).as_ref() == Some(&key));
+        let alias_and_topic = format!("{} for {}", quoted(&alias), quoted(&topic.name));
         match request.action {
-            _ if key == identity(&topic) => {
-                return Err(ServiceError::usage(format!("{} is its preferred name", quoted(&alias))));
-            }
             AliasAction::Reset if was_decided => {}
             AliasAction::Reset => {
-                let unknown = ServiceError::not_found_text(format!("no operator has added or rejected {both}"));
+                let unknown =
+                    ServiceError::not_found_text(format!("no operator has added or rejected {alias_and_topic}"));
                 return Err(unknown.hint("`cresset reference list` shows the decisions"));
             }
             AliasAction::Reject if !is_alias && !was_decided => {
-                let unknown = ServiceError::not_found_text(format!("no catalogue gives the alias {both}"));
+                let unknown = ServiceError::not_found_text(format!("no catalogue gives the alias {alias_and_topic}"));
                 return Err(unknown.hint("`cresset lookup --topic KIND:NAME` shows the aliases"));
             }
             _ if decisions.len() >= DECISIONS_MAX => {
@@ -166,6 +167,7 @@ impl ReferenceStore {
                 decisions.push(AliasDecision { topic: written(&topic), alias, added: action == AliasAction::Add })
             }
         }
+
         self.write(ALIASES.to_owned(), Some(&decisions))?;
         Ok(self.catalogue()?.status())
     }
@@ -188,6 +190,36 @@ impl ReferenceStore {
             .inspect_err(|error| tracing::warn!(name, %error, "cannot read a stored catalogue; load it again"))
             .ok())
     }
+}
+
+/// Fails if `topic` can mean several entities.
+fn check_unambiguous(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<(), ServiceError> {
+    let candidates = catalogue.resolve(topic);
+    if candidates.len() <= 1 {
+        return Ok(());
+    }
+
+    let names = Vec::from_iter(candidates.iter().map(|entity| quoted(&written(&entity.topic))));
+    let ambiguous = ServiceError::usage(format!("{} is an alias of several", quoted(&topic.name)));
+    Err(ambiguous.hint(format!("name one of {}", names.join(", "))))
+}
+
+/// Whether a new decision on an alias of `topic` replaces an `earlier` one. An unreadable decision is always replaced.
+fn is_superseded(
+    earlier: &AliasDecision,
+    catalogue: &ReferenceCatalogue,
+    topic: &Topic,
+    alias_key: &str,
+    action: AliasAction,
+) -> bool {
+    let Some(earlier_topic) = Topic::parse(&earlier.topic) else { return true };
+    if identity_of(earlier_topic.kind, &earlier.alias).as_deref() != Some(alias_key) {
+        return false;
+    }
+
+    // A name that is added to one entity is taken from any other to which it was added.
+    let is_same_entity = identity(&catalogue.canonical(&earlier_topic)) == identity(topic);
+    is_same_entity || (earlier.added && action == AliasAction::Add)
 }
 
 /// Whether a complete catalogue is a plausible next version of the stored one.

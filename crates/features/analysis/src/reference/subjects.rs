@@ -27,24 +27,25 @@ pub(crate) struct ReportSubjects<'c> {
 }
 
 impl<'c> ReportSubjects<'c> {
+    /// Collects the names in a report's title, fields and tags.
     pub(crate) fn new(catalogue: &'c ReferenceCatalogue, object: &ObjectNames) -> Self {
-        let telling = |topics: Vec<Topic>| {
-            let is_telling = |topic: &Topic| !is_generic(&topic.name) && !is_public_tool(topic);
-            let preferred = topics.into_iter().filter(is_telling).map(|topic| catalogue.canonical(&topic));
-            Vec::from_iter(preferred.filter(is_telling))
-        };
         let title = NormalisedWords::of(&object.title);
-        let stated = telling(object.stated.clone());
-        let coined = telling(object.tags.iter().filter_map(|tag| catalogue.subject_tag(tag, &object.title)).collect());
-        let tagged = telling(object.tags.iter().flat_map(|tag| catalogue.named_in(tag)).collect());
+        let stated = select_specific(catalogue, object.stated.clone());
+        let subject_tags = object.tags.iter().filter_map(|tag| catalogue.subject_tag(tag, &object.title));
+        let coined = select_specific(catalogue, subject_tags.collect());
+        let tagged = select_specific(catalogue, object.tags.iter().flat_map(|tag| catalogue.named_in(tag)).collect());
+
+        // A title may repeat a name from the report, or have one that a catalogue knows.
         let repeated = object.stated.iter().filter(|topic| contains(&title, topic)).chain(&coined).cloned();
-        let in_title = telling(repeated.chain(catalogue.named_in(&object.title)).collect());
+        let in_title = select_specific(catalogue, repeated.chain(catalogue.named_in(&object.title)).collect());
+
         let mut names = Vec::<Topic>::new();
         for name in in_title.iter().chain(&stated).chain(&tagged) {
             if !names.contains(name) {
                 names.push(name.clone());
             }
         }
+
         let tags = object.tags.iter().filter_map(|tag| Topic::new(TopicKind::Malware, tag));
         let tags = tags.map(|topic| catalogue.canonical(&topic)).collect();
         Self { catalogue, title, names, in_title, stated, tags, coined }
@@ -92,6 +93,13 @@ impl<'c> ReportSubjects<'c> {
             _ => true,
         }
     }
+}
+
+/// Puts topics into their preferred spellings, and drops generic names and public tools, which relate no reports.
+fn select_specific(catalogue: &ReferenceCatalogue, topics: Vec<Topic>) -> Vec<Topic> {
+    let is_specific = |topic: &Topic| !is_generic(&topic.name) && !is_public_tool(topic);
+    let preferred = topics.into_iter().filter(is_specific).map(|topic| catalogue.canonical(&topic));
+    preferred.filter(is_specific).collect()
 }
 
 fn contains(title: &NormalisedWords, topic: &Topic) -> bool {

@@ -46,18 +46,19 @@ impl SavedSearches {
     pub fn save(&self, reader: &Reader<'_>, request: &SaveRequest) -> Result<SavedSearch, AnalysisError> {
         let conditions = conditions_of(&request.search)?;
         if request.name.chars().count() > NAME_CHARS_MAX {
-            return Err(
-                QueryError::new("name", format!("it has more than {NAME_CHARS_MAX} characters; shorten it")).into()
-            );
+            let reason = format!("it has more than {NAME_CHARS_MAX} characters; shorten it");
+            return Err(QueryError::new("name", reason).into());
         }
+
+        // A trial run validates the conditions, and fixes whether the words will match as prefixes.
         let include_red = request.include_red;
         let trial = SearchRequest { limit: Some(1), ..conditions.clone() };
         let as_prefixes = search(&self.context, &search_reader(reader, include_red), &trial)?.as_prefixes;
+
+        let given_name = request.name.trim();
         let mut stored = StoredSearch {
             id: uuid::Uuid::new_v4().to_string(),
-            name: Some(request.name.trim())
-                .filter(|name| !name.is_empty())
-                .map_or_else(|| name_of(&conditions), str::to_owned),
+            name: if given_name.is_empty() { name_of(&conditions) } else { given_name.to_owned() },
             search: conditions,
             include_red,
             as_prefixes,
@@ -65,8 +66,11 @@ impl SavedSearches {
             read: BTreeSet::new(),
             read_through: None,
         };
-        let of_this_second = self.unread(reader, &stored, None, READ_HITS_MAX + 1)?;
-        stored.mark_read(of_this_second.into_iter().map(|(position, _)| position));
+
+        // Times are whole seconds, so objects that arrived earlier in this second would otherwise count as new.
+        let existing_hits = self.unread(reader, &stored, None, READ_HITS_MAX + 1)?;
+        stored.mark_read(existing_hits.into_iter().map(|(position, _)| position));
+
         let stored = self.insert(&reader.principal().account, stored)?;
         Ok(self.describe(reader, stored)?)
     }
@@ -78,6 +82,7 @@ impl SavedSearches {
         let last = decode_position(up_to)
             .ok_or_else(|| QueryError::expected("up_to", up_to, "the `up_to` of the saved search"))?;
         let older = self.unread(reader, &stored, Some(last), READ_HITS_MAX)?;
+
         let writer = self.searches.writer();
         let Some(mut stored) = self.searches.get(account, id)? else { return Ok(None) };
         stored.mark_read(older.into_iter().map(|(position, _)| position).chain([last]));
@@ -89,7 +94,9 @@ impl SavedSearches {
     /// Deletes a search, and returns whether the account had it.
     pub fn delete(&self, account: &AccountId, id: &str) -> Result<bool, StoreError> {
         let writer = self.searches.writer();
-        self.searches.get(account, id)?.map_or(Ok(false), |stored| writer.delete(account, &stored).map(|()| true))
+        let Some(stored) = self.searches.get(account, id)? else { return Ok(false) };
+        writer.delete(account, &stored)?;
+        Ok(true)
     }
 
     fn insert(&self, account: &AccountId, new: StoredSearch) -> Result<StoredSearch, AnalysisError> {

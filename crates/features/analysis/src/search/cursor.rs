@@ -66,29 +66,33 @@ impl ObjectSearchCursor {
         format!("{}{start}", self.mode as u8)
     }
 
+    /// Decodes a cursor. Only the exact text that [`Self::encode`] writes is accepted.
     pub(super) fn decode(text: &str) -> Result<Self, QueryError> {
-        let read = || {
-            let (mode, rest) = text.split_at_checked(1)?;
-            let modes = [MatchMode::Words, MatchMode::Prefixes, MatchMode::Catalogues];
-            let group =
-                |flag: &str, after: &str| GroupStart { in_headlines: flag == "1", after: decode_position(after) };
-            let start = match Vec::from_iter(rest.split('.')).as_slice() {
-                [position] => PageStart::After(decode_position(position)?),
-                ["", flag, after] => PageStart::Ranked(group(flag, after), None),
-                ["", flag, after, in_headlines, score, reported, position] => {
-                    let below = Rank {
-                        in_headlines: *in_headlines == "1",
-                        score: score.parse().ok()?,
-                        reported: reported.parse().ok()?,
-                        position: decode_position(position)?,
-                    };
-                    PageStart::Ranked(group(flag, after), Some(below))
-                }
-                _ => return None,
-            };
-            Some(Self { mode: *modes.get(mode.parse::<usize>().ok()?)?, start })
+        Self::parse(text).filter(|cursor| cursor.encode() == text).ok_or_else(invalid)
+    }
+
+    /// Parses the digit of the match mode, followed by a position or by the dotted fields of a ranked page.
+    fn parse(text: &str) -> Option<Self> {
+        let (digit, rest) = text.split_at_checked(1)?;
+        let modes = [MatchMode::Words, MatchMode::Prefixes, MatchMode::Catalogues];
+        let mode = *modes.get(digit.parse::<usize>().ok()?)?;
+
+        let group = |flag: &str, after: &str| GroupStart { in_headlines: flag == "1", after: decode_position(after) };
+        let start = match Vec::from_iter(rest.split('.')).as_slice() {
+            [position] => PageStart::After(decode_position(position)?),
+            ["", flag, after] => PageStart::Ranked(group(flag, after), None),
+            ["", flag, after, in_headlines, score, reported, position] => {
+                let below = Rank {
+                    in_headlines: *in_headlines == "1",
+                    score: score.parse().ok()?,
+                    reported: reported.parse().ok()?,
+                    position: decode_position(position)?,
+                };
+                PageStart::Ranked(group(flag, after), Some(below))
+            }
+            _ => return None,
         };
-        read().filter(|cursor| cursor.encode() == text).ok_or_else(invalid)
+        Some(Self { mode, start })
     }
 }
 

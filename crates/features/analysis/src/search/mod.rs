@@ -40,16 +40,19 @@ pub fn search(
         let ObjectSearchCursor { mode, start } = ObjectSearchCursor::decode(cursor)?;
         return read_page(&scan, request, mode, Some(start));
     }
+
     let page = read_page(&scan, request, MatchMode::Words, None)?;
     if !page.hits.is_empty() {
         return Ok(page);
     }
+
     if scan.finds_prefixes()? {
         return read_page(&scan, request, MatchMode::Prefixes, None);
     }
     if scan.has_left_out_catalogues() { read_page(&scan, request, MatchMode::Catalogues, None) } else { Ok(page) }
 }
 
+/// Reads the page of hits that begins at `start`, or the first page, in the order that the request asks for.
 fn read_page(
     scan: &ObjectScan<'_, '_>,
     request: &SearchRequest,
@@ -58,23 +61,26 @@ fn read_page(
 ) -> Result<SearchPage, AnalysisError> {
     let limit = request.page_size()?;
     let is_ranked = request.sort == SearchSortOrder::Relevance && scan.has_words();
-    let unranked = |after| match request.sort {
+    let read_unranked = |after| match request.sort {
         SearchSortOrder::Title => by_title(scan, mode, after, limit),
         _ => by_arrival(scan, mode, after, limit),
     };
+
+    // A cursor is valid only for the kind of order that produced it.
     let OrderedHits { found, next, total } = match (is_ranked, start) {
         (true, None) => Ranking::new(scan, mode)?.page(GroupStart::FIRST, None, limit)?,
         (true, Some(PageStart::Ranked(group, below))) => Ranking::new(scan, mode)?.page(group, below, limit)?,
-        (false, None) => unranked(None)?,
-        (false, Some(PageStart::After(position))) => unranked(Some(position))?,
+        (false, None) => read_unranked(None)?,
+        (false, Some(PageStart::After(position))) => read_unranked(Some(position))?,
         _ => return Err(cursor::invalid().into()),
     };
+
     let catalogue = ReferenceStore::new(scan.context).catalogue()?;
     Ok(SearchPage {
         ambiguous: request.topics.iter().filter_map(|topic| catalogue.ambiguity(&Topic::parse(topic)?)).collect(),
         as_prefixes: mode == MatchMode::Prefixes,
         only_catalogues: mode == MatchMode::Catalogues && !found.is_empty(),
-        ranked_in_groups_of: (is_ranked && total.is_none()).then_some(RANKED_TOGETHER),
+        ranked_in_groups_of: if is_ranked && total.is_none() { Some(RANKED_TOGETHER) } else { None },
         hits: scan.with_origins(found)?,
         next: next.map(|start| ObjectSearchCursor { mode, start }.encode()),
         total,
@@ -91,32 +97,39 @@ fn by_arrival(
 ) -> Result<OrderedHits, AnalysisError> {
     let (found, has_more) = scan.hits(mode, TimelineQuery { after, ..scan.timeline(mode)? }, limit)?;
     let total = (after.is_none() && !has_more).then_some(found.len());
-    Ok(OrderedHits { next: after_last(&found).filter(|_| has_more), found, total })
+    let next = if has_more { after_last(&found) } else { None };
+    Ok(OrderedHits { next, found, total })
 }
 
-/// Titles are encrypted and have no sorted index, so every page reads all hits.
+/// Reads a page of hits sorted by title. Titles are encrypted and have no sorted index, so every page reads all
+/// hits.
 fn by_title(
     scan: &ObjectScan<'_, '_>,
     mode: MatchMode,
     after: Option<TimePosition>,
     limit: usize,
 ) -> Result<OrderedHits, AnalysisError> {
-    let (mut found, has_more) = scan.hits(mode, scan.timeline(mode)?, HITS_MAX)?;
-    if has_more {
+    let (mut found, has_too_many) = scan.hits(mode, scan.timeline(mode)?, HITS_MAX)?;
+    if has_too_many {
         let reason = format!("more than {HITS_MAX} objects match; narrow the search, or sort by time");
         return Err(QueryError::new("sort", reason).into());
     }
     let total = Some(found.len());
-    found.sort_by_cached_key(|(at, hit)| {
-        (hit.object.title.is_empty(), NormalisedWords::of(&hit.object.title), at.handle.object.uuid)
+
+    // Untitled objects come last. The UUID breaks ties, so that every page sees the same order.
+    found.sort_by_cached_key(|(listed, hit)| {
+        (hit.object.title.is_empty(), NormalisedWords::of(&hit.object.title), listed.handle.object.uuid)
     });
     if let Some(after) = after {
-        let last = found.iter().position(|(at, _)| at.handle.object.uuid == after.uuid).ok_or_else(cursor::invalid)?;
+        let last =
+            found.iter().position(|(listed, _)| listed.handle.object.uuid == after.uuid).ok_or_else(cursor::invalid)?;
         found.drain(..=last);
     }
+
     let has_more = found.len() > limit;
     found.truncate(limit);
-    Ok(OrderedHits { next: after_last(&found).filter(|_| has_more), found, total })
+    let next = if has_more { after_last(&found) } else { None };
+    Ok(OrderedHits { next, found, total })
 }
 
 fn after_last(found: &[ListedHit]) -> Option<PageStart> {

@@ -51,6 +51,7 @@ impl SearchPage {
         let mut csv =
             "uuid,title,format,tlp,country,organisation,stored_at,tags,field,match,imported_from,reported\r\n"
                 .to_owned();
+
         for ObjectSearchHit { object, snippet } in &self.hits {
             csv += &csv_row([
                 &object.uuid,

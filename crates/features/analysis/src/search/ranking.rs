@@ -52,7 +52,8 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         Ok(Self { scan, mode, timeline: scan.timeline(mode)?, headline_terms, words: scan.each_word(mode) })
     }
 
-    /// Up to `limit` hits, beginning in the group at `start` below the given rank.
+    /// Reads up to `limit` hits. It begins in the group at `start`, after the hit with the rank `below`, and goes
+    /// on into later groups.
     pub(super) fn page(
         &self,
         mut start: GroupStart,
@@ -61,23 +62,33 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     ) -> Result<OrderedHits, StoreError> {
         let mut page = OrderedHits::default();
         loop {
-            let RankedGroup { hits, next } = self.group(start)?;
-            page.total = (start == GroupStart::FIRST && next.is_none()).then_some(hits.len());
-            let mut last = below;
-            for (rank, hit) in hits.into_iter().filter(|(rank, _)| below.is_none_or(|below| *rank < below)) {
+            let RankedGroup { hits, next: next_group } = self.group(start)?;
+
+            // The total is known only if all hits fit into one group.
+            let is_only_group = start == GroupStart::FIRST && next_group.is_none();
+            page.total = if is_only_group { Some(hits.len()) } else { None };
+
+            let mut last_rank = below;
+            for (rank, hit) in hits {
+                let was_on_earlier_page = below.is_some_and(|below| rank >= below);
+                if was_on_earlier_page {
+                    continue;
+                }
                 if page.found.len() == limit {
-                    page.next = Some(PageStart::Ranked(start, last));
+                    page.next = Some(PageStart::Ranked(start, last_rank));
                     return Ok(page);
                 }
                 page.found.push(hit);
-                last = Some(rank);
+                last_rank = Some(rank);
             }
-            let Some(next) = next else { return Ok(page) };
+
+            // This group is used up. Read the next one only if the page has room left.
+            let Some(next_group) = next_group else { return Ok(page) };
             if page.found.len() == limit {
-                page.next = Some(PageStart::Ranked(next, None));
+                page.next = Some(PageStart::Ranked(next_group, None));
                 return Ok(page);
             }
-            start = next;
+            start = next_group;
             below = None;
         }
     }
@@ -89,18 +100,21 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
             timeline.query.terms.extend(self.headline_terms.iter().cloned());
             self.fill(&mut group, timeline, true, &[])?;
         }
+
         if group.next.is_none() {
-            let after = start.after.filter(|_| !start.in_headlines);
+            let after = if start.in_headlines { None } else { start.after };
             let skip = group.hits.iter().map(|(rank, _)| rank.position).collect();
             // Earlier groups had the other matches in headlines. The first group has them all in `skip`.
             let excluded: &[Vec<SearchTerm>] = if start == GroupStart::FIRST { &[] } else { &self.headline_terms };
             self.fill(&mut group, TimelineQuery { after, skip, ..self.timeline.clone() }, false, excluded)?;
         }
+
         group.hits.sort_by_key(|(rank, _)| Reverse(*rank));
         Ok(group)
     }
 
-    /// Adds hits until the group is full, except for those that meet all of the `excluded` conditions.
+    /// Scores the hits of `timeline` and adds them until the group is full. Skips those that meet all of the
+    /// `excluded` conditions.
     fn fill(
         &self,
         group: &mut RankedGroup,
@@ -110,24 +124,30 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     ) -> Result<(), StoreError> {
         let context = self.scan.context;
         let matcher = TermMatcher::new(excluded);
-        let count = excluded.len();
+        let excluded_count = excluded.len();
         let expected = RANKED_TOGETHER + 1 - group.hits.len();
-        // An excluded match may be anywhere in the object.
+        // An excluded match may be anywhere in the object, so its beginning alone is not enough then.
+
         let timeline = TimelineQuery { accepts_beginning: excluded.is_empty(), ..timeline };
-        self.scan.visit(self.mode, timeline, expected, |listed, shown| {
-            let Some(shown) = shown else { return Ok(ControlFlow::Continue(())) };
-            if count > 0 && self.scan.reader.values_of(&shown, &matcher, count).len() == count {
+        self.scan.visit(self.mode, timeline, expected, |listed, opened| {
+            let Some(opened) = opened else { return Ok(ControlFlow::Continue(())) };
+            if excluded_count > 0
+                && self.scan.reader.values_of(&opened, &matcher, excluded_count).len() == excluded_count
+            {
                 return Ok(ControlFlow::Continue(()));
             }
+
+            // A hit beyond the full group shows that there is a next group.
             if let Some((last, _)) = group.hits.get(RANKED_TOGETHER - 1) {
                 group.next = Some(GroupStart { in_headlines: last.in_headlines, after: Some(last.position) });
                 return Ok(ControlFlow::Break(()));
             }
-            let schema = context.access.formats().schema(&shown.view().share().media_type);
-            let units = shown.view().units();
+
+            let schema = context.access.formats().schema(&opened.view().share().media_type);
+            let units = opened.view().units();
             let (score, snippet) = score(schema, units, &self.words);
             let snippet = snippet.or_else(|| Snippet::of(schema, units, &self.timeline.query.terms));
-            let object = ObjectRow::of_view(context, &shown);
+            let object = ObjectRow::of_view(context, &opened);
             let rank = Rank { in_headlines, score, reported: object.reported_at, position: listed.handle.position() };
             group.hits.push((rank, (listed, ObjectSearchHit { object, snippet })));
             Ok(ControlFlow::Continue(()))

@@ -103,9 +103,15 @@ impl SearchRequest {
         catalogue: &ReferenceCatalogue,
         mut terms: Vec<Vec<SearchTerm>>,
     ) -> Result<TimelineQuery, QueryError> {
+        // Every group of terms must match. Each value and topic is a group of its own, while any one sector is
+        // enough.
         terms.extend(each("values", &self.values, |value| Ok(value_terms(value).1))?);
         terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| catalogue.terms(&topic)))?);
-        terms.extend(Some(each("sectors", &self.sectors, sector)?).filter(|sectors| !sectors.is_empty()));
+        let sectors = each("sectors", &self.sectors, sector)?;
+        if !sectors.is_empty() {
+            terms.push(sectors);
+        }
+
         let origins = each("countries", &self.countries, |country| hubs_in(context, country))?.concat();
         let now = context.hub.now();
         let stored = read_range(("since", self.since.as_deref()), ("until", self.until.as_deref()), now)?;
@@ -114,6 +120,7 @@ impl SearchRequest {
             ("reported_until", self.reported_until.as_deref()),
             now,
         )?;
+
         Ok(TimelineQuery {
             query: Query { terms, origins, stored: stored.unwrap_or(0..=u64::MAX), ..Query::default() },
             reported,
@@ -179,8 +186,9 @@ fn hubs_in(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String
 
 fn media_type(context: &GatewayContext, name: &str) -> Result<String, String> {
     let searched = Vec::from_iter(context.access.formats().content_types());
-    let named = searched.iter().find(|it| it.eq_ignore_ascii_case(name) || short_name(it).eq_ignore_ascii_case(name));
-    named.map(|it| (*it).to_owned()).ok_or_else(|| one_of(searched.iter().copied().map(short_name)))
+    let named =
+        searched.iter().find(|known| known.eq_ignore_ascii_case(name) || short_name(known).eq_ignore_ascii_case(name));
+    named.map(|known| (*known).to_owned()).ok_or_else(|| one_of(searched.iter().copied().map(short_name)))
 }
 
 fn tlp(name: &str) -> Result<Tlp, String> {

@@ -60,7 +60,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         self.request.timeline(self.context, &self.catalogue, self.text_terms(mode, usize::MAX))
     }
 
-    /// Up to `limit` hits, and whether there are more.
+    /// Collects up to `limit` hits of `timeline`, and returns whether there are more.
     pub(crate) fn hits(
         &self,
         mode: MatchMode,
@@ -70,21 +70,23 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         let terms = timeline.query.terms.clone();
         let mut found = Vec::new();
         let mut has_more = false;
-        self.visit(mode, TimelineQuery { accepts_beginning: true, ..timeline }, limit + 1, |listed, shown| {
+
+        // Ask for one hit beyond the limit, to learn whether there are more.
+        self.visit(mode, TimelineQuery { accepts_beginning: true, ..timeline }, limit + 1, |listed, opened| {
             if found.len() == limit {
                 has_more = true;
                 return Ok(ControlFlow::Break(()));
             }
-            let hit = match shown {
-                Some(shown) => {
-                    let schema = self.context.access.formats().schema(&shown.view().share().media_type);
-                    let snippet = Snippet::of(schema, shown.view().units(), &terms);
-                    Some(ObjectSearchHit { object: ObjectRow::of_view(self.context, &shown), snippet })
-                }
-                None => ObjectRow::of(self.context, &self.reader, &listed)?
-                    .map(|object| ObjectSearchHit { object, snippet: None }),
-            };
-            found.extend(hit.map(|hit| (listed, hit)));
+
+            // Only an object that was opened for matching has a snippet.
+            if let Some(opened) = opened {
+                let schema = self.context.access.formats().schema(&opened.view().share().media_type);
+                let snippet = Snippet::of(schema, opened.view().units(), &terms);
+                let object = ObjectRow::of_view(self.context, &opened);
+                found.push((listed, ObjectSearchHit { object, snippet }));
+            } else if let Some(object) = ObjectRow::of(self.context, &self.reader, &listed)? {
+                found.push((listed, ObjectSearchHit { object, snippet: None }));
+            }
             Ok(ControlFlow::Continue(()))
         })?;
         Ok((found, has_more))
@@ -106,16 +108,18 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         if !self.conditions.iter().flatten().any(|condition| matches!(condition, SearchTextCondition::Plain(_))) {
             return Ok(false);
         }
+
         let shortened = self.text_terms(MatchMode::Prefixes, PREFIX_CHARS_INDEXED);
         let similar = self.request.timeline(self.context, &self.catalogue, shortened)?;
         let similar = TimelineQuery { direction: ScanDirection::NewestFirst, ..similar };
         let prefixes = self.text_terms(MatchMode::Prefixes, usize::MAX);
         let matcher = TermMatcher::new(&prefixes);
         let count = prefixes.len();
+
         let mut seen = 0;
         let mut is_found = false;
-        self.visit(MatchMode::Prefixes, similar, 1, |_, shown| {
-            is_found = shown.is_some_and(|shown| self.reader.values_of(&shown, &matcher, count).len() == count);
+        self.visit(MatchMode::Prefixes, similar, 1, |_, opened| {
+            is_found = opened.is_some_and(|opened| self.reader.values_of(&opened, &matcher, count).len() == count);
             seen += 1;
             Ok(if is_found || seen == SIMILAR_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
@@ -134,12 +138,12 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         if wants_reports {
             timeline.skip.extend(self.left_out.borrow().iter().copied());
         }
-        self.reader.timeline(&timeline, expected, |listed, shown| {
-            if wants_reports && shown.as_ref().is_some_and(|shown| self.reader.is_catalogue(shown)) {
+        self.reader.timeline(&timeline, expected, |listed, opened| {
+            if wants_reports && opened.as_ref().is_some_and(|opened| self.reader.is_catalogue(opened)) {
                 self.left_out.borrow_mut().insert(listed.handle.position());
                 return Ok(ControlFlow::Continue(()));
             }
-            visit(listed, shown)
+            visit(listed, opened)
         })
     }
 
@@ -169,7 +173,9 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
     fn terms_of(&self, condition: &SearchTextCondition, mode: MatchMode, part_chars: usize) -> Vec<SearchTerm> {
         let mut terms = condition.terms((mode == MatchMode::Prefixes).then_some(part_chars));
         // The reader lists no catalogue for a query with topics.
-        if let Some(name) = condition.name().filter(|_| mode != MatchMode::Catalogues) {
+        if mode != MatchMode::Catalogues
+            && let Some(name) = condition.name()
+        {
             terms.extend(self.catalogue.terms_of_name(&name));
         }
         terms

@@ -23,30 +23,35 @@ const BACKGROUND: u16 = 1;
 ///
 /// Repetition adds nothing, so that long objects do not win by their length.
 pub(super) fn score(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>]) -> (u16, Option<Snippet>) {
-    let mut weights = vec![0; words.len()];
+    let mut best_weights = vec![0; words.len()];
     let mut snippet = None;
-    let mut highest = 0;
+    let mut snippet_weight = 0;
+
     for unit in units.iter() {
         for passage in passages(schema, &unit) {
             let text = PassageText::new(&unit, &passage);
-            for (terms, best) in words.iter().zip(&mut weights) {
+            for (terms, best) in words.iter().zip(&mut best_weights) {
+                // Descriptions are long, so search one only if it could raise this word's weight.
                 if passage.place == PassageKind::Description && *best >= DESCRIPTION {
                     continue;
                 }
+
                 let Some(term) = text.first_of(terms) else { continue };
                 let weight = weight(&passage, &text, term);
                 *best = weight.max(*best);
-                if weight > highest {
-                    highest = weight;
+                if weight > snippet_weight {
+                    snippet_weight = weight;
                     snippet = Some(Snippet::around(&passage, text.range_of(term)));
                 }
             }
         }
-        if weights.iter().all(|best| *best == TITLE) {
+
+        // No place is worth more than the title.
+        if best_weights.iter().all(|best| *best == TITLE) {
             break;
         }
     }
-    (weights.iter().sum(), snippet)
+    (best_weights.iter().sum(), snippet)
 }
 
 fn weight(passage: &Passage<'_>, text: &PassageText<'_>, term: &SearchTerm) -> u16 {

@@ -44,24 +44,34 @@ impl Snippet {
         format!("{}{}{}", self.before, self.text, self.after)
     }
 
+    /// Builds a snippet from the passage that matches the most `groups` of terms. Stops reading once each group has
+    /// matched somewhere.
     fn of_passage(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
         let groups = Vec::from_iter(groups.iter().filter(|terms| terms.iter().any(is_textual)));
         let mut best = None;
-        let mut most = 0;
-        let mut seen = BTreeSet::new();
+        let mut best_count = 0;
+        let mut matched_groups = BTreeSet::new();
+
         for unit in units.iter() {
-            if seen.len() == groups.len() {
+            if matched_groups.len() == groups.len() {
                 break;
             }
+
             for passage in passages(schema, &unit) {
                 let text = PassageText::new(&unit, &passage);
-                let found =
-                    groups.iter().enumerate().filter_map(|(number, terms)| Some((number, text.first_of(terms)?)));
-                let found = Vec::from_iter(found);
-                seen.extend(found.iter().map(|(number, _)| *number));
-                if let Some((_, first)) = found.first().filter(|_| found.len() > most) {
+                let mut matched_terms = Vec::new();
+                for (number, terms) in groups.iter().enumerate() {
+                    if let Some(term) = text.first_of(terms) {
+                        matched_terms.push(term);
+                        matched_groups.insert(number);
+                    }
+                }
+
+                if matched_terms.len() > best_count
+                    && let Some(first) = matched_terms.first()
+                {
                     best = Some(Self::around(&passage, text.range_of(first)));
-                    most = found.len();
+                    best_count = matched_terms.len();
                 }
             }
         }
@@ -85,6 +95,7 @@ impl Snippet {
         let text = beginning(whole.get(range.clone()).unwrap_or_default(), MATCH_CHARS_MAX);
         let before = whole.get(..range.start).unwrap_or_default();
         let after = whole.get(range.start + text.len()..).unwrap_or_default();
+
         let start = before.char_indices().rev().nth(BEFORE_CHARS - 1).map_or(0, |(at, _)| at);
         let shown_before = before.get(start..).unwrap_or_default();
         let shown_after = beginning(after, AFTER_CHARS);
@@ -100,7 +111,7 @@ impl Snippet {
 
 /// Collapses each run of whitespace and control characters into one space.
 fn on_one_line(text: &str) -> String {
-    let mut line = Vec::from_iter(text.chars().map(|it| if it.is_whitespace() || it.is_control() { ' ' } else { it }));
+    let mut line = Vec::from_iter(text.chars().map(|c| if c.is_whitespace() || c.is_control() { ' ' } else { c }));
     line.dedup_by(|one, other| *one == ' ' && *other == ' ');
     String::from_iter(line)
 }

@@ -87,90 +87,115 @@ fn split(text: &str) -> Result<Vec<(usize, &str)>, SyntaxError> {
     open_quote.map_or(Ok(parts), |at| Err((at, "this quotation mark is never closed; close or remove it".to_owned())))
 }
 
+/// Parses the parts of a search text, each with its byte offset, into groups of conditions that `OR` joins.
 fn group(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextCondition>>, SyntaxError> {
-    let lone_or = |at: usize| (at, "`OR` needs a word on each side; put it in quotes to search for it".to_owned());
+    let lone_or_error =
+        |at: usize| (at, "`OR` needs a word on each side; put it in quotes to search for it".to_owned());
     // Without `OR`, brackets cannot change the meaning, and may belong to a value.
-    let has_or = parts.iter().any(|(_, written)| *written == OR);
+    let has_or = parts.iter().any(|(_, part)| *part == OR);
+
     let mut groups: Vec<Vec<SearchTextCondition>> = Vec::new();
-    let mut open_or = None;
+    let mut pending_or = None;
     let mut is_in_brackets = false;
-    let mut is_just_opened = false;
+    let mut follows_lone_bracket = false;
     let mut count = 0;
-    for &(at, written) in parts {
-        if written == OR {
-            if groups.is_empty() || open_or.replace(at).is_some() {
-                return Err(lone_or(at));
+
+    for &(at, part) in parts {
+        if part == OR {
+            if groups.is_empty() || pending_or.replace(at).is_some() {
+                return Err(lone_or_error(at));
             }
             continue;
         }
-        let opened = if has_or { written.trim_start_matches('(') } else { written };
-        let bare = if has_or { opened.trim_end_matches(')') } else { written };
-        let start = at + written.len() - opened.len();
+
+        let without_opening = if has_or { part.trim_start_matches('(') } else { part };
+        let bare = if has_or { without_opening.trim_end_matches(')') } else { part };
+        let opens_bracket = without_opening.len() < part.len();
+        let closes_bracket = bare.len() < without_opening.len();
+        let start = at + part.len() - without_opening.len();
+
         if let Some(condition) = condition(bare).map_err(|(offset, reason)| (start + offset, reason))? {
             count += 1;
             if count > CONDITIONS_MAX {
                 return Err((at, format!("it has more than {CONDITIONS_MAX} words; look up a list instead")));
             }
-            match (open_or.take(), groups.last_mut()) {
+
+            // After `OR`, a condition joins the last group. Otherwise it begins a new one.
+            match (pending_or.take(), groups.last_mut()) {
                 (Some(_), Some(alternatives)) => alternatives.push(condition),
-                (None, Some(_)) if is_in_brackets && !is_just_opened => {
-                    return Err((
-                        at,
-                        "brackets can hold only words that `OR` joins; put a phrase in quotes".to_owned(),
-                    ));
+                (None, Some(_)) if is_in_brackets && !follows_lone_bracket => {
+                    let reason = "brackets can hold only words that `OR` joins; put a phrase in quotes";
+                    return Err((at, reason.to_owned()));
                 }
                 _ => groups.push(vec![condition]),
             }
-            is_just_opened = false;
+            follows_lone_bracket = false;
         } else {
-            is_just_opened |= opened.len() < written.len();
+            follows_lone_bracket |= opens_bracket;
         }
-        is_in_brackets = (is_in_brackets || opened.len() < written.len()) && bare.len() == opened.len();
+        is_in_brackets = (is_in_brackets || opens_bracket) && !closes_bracket;
     }
-    open_or.map_or(Ok(groups), |at| Err(lone_or(at)))
+
+    match pending_or {
+        Some(at) => Err(lone_or_error(at)),
+        None => Ok(groups),
+    }
 }
 
-/// Parses one condition, or returns `None` for bare punctuation.
-fn condition(written: &str) -> Result<Option<SearchTextCondition>, SyntaxError> {
-    let is_excluded = written.strip_prefix('-').is_some_and(|rest| rest.starts_with(char::is_alphabetic));
-    if is_excluded || written == "NOT" {
+/// Parses one word or quoted phrase of a search text. Returns `None` for bare punctuation and for `AND`, which is
+/// implied.
+fn condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxError> {
+    let is_excluded = part.strip_prefix('-').is_some_and(|rest| rest.starts_with(char::is_alphabetic));
+    if is_excluded || part == "NOT" {
         let reason = "words cannot be excluded with `NOT` or `-`; put it in quotes to search for it";
         return Err((0, reason.to_owned()));
     }
-    let bare = written.trim_matches(QUOTES);
-    let value = || SearchTerm::Value(SearchValue::read(bare));
+
+    // UUIDs and wildcard domains are never read as words.
+    let bare = part.trim_matches(QUOTES);
+    let value_term = || SearchTerm::Value(SearchValue::read(bare));
     if let Ok(uuid) = ObjectUuid::parse_hyphenated(bare) {
-        return Ok(Some(SearchTextCondition::Fixed(vec![SearchTerm::Element(uuid), value()])));
+        return Ok(Some(SearchTextCondition::Fixed(vec![SearchTerm::Element(uuid), value_term()])));
     }
     if bare.starts_with("*.") {
-        return Ok(Some(SearchTextCondition::Fixed(vec![value()])));
+        return Ok(Some(SearchTextCondition::Fixed(vec![value_term()])));
     }
-    let Some(phrase) = Phrase::of(bare).filter(|_| written != "AND") else { return Ok(None) };
-    let last = phrase.words().next_back().unwrap_or_default();
-    let is_long_enough = last.chars().count() >= PREFIX_CHARS_MIN;
-    let terms = match Observable::read(bare) {
-        _ if bare.ends_with('*') && !is_long_enough && phrase.words().count() == 1 => {
-            return Err((0, format!("a prefix has at least {PREFIX_CHARS_MIN} characters before `*`; type more")));
-        }
-        Observable::Text(_) => {
-            let is_inner = |at: &usize| written.get(at + 1..).is_some_and(|it| it.starts_with(char::is_alphanumeric));
-            if let Some(at) = written.match_indices('*').map(|(at, _)| at).find(is_inner) {
-                return Err((at, "`*` can only end a word, as in `ransom*`; remove it here".to_owned()));
-            }
-            let is_plain = !written.contains(QUOTES) && is_long_enough && last.chars().all(char::is_alphabetic);
-            match (bare.ends_with('*'), is_plain) {
-                (true, _) => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
-                (false, true) => return Ok(Some(SearchTextCondition::Plain(phrase))),
-                (false, false) => vec![SearchTerm::Words(phrase)],
-            }
-        }
-        _ if bare.ends_with('*') => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
+
+    if part == "AND" {
+        return Ok(None);
+    }
+    let Some(phrase) = Phrase::of(bare) else { return Ok(None) };
+    let last_word = phrase.words().next_back().unwrap_or_default();
+    let is_long_enough = last_word.chars().count() >= PREFIX_CHARS_MIN;
+    let is_prefix = bare.ends_with('*');
+    if is_prefix && !is_long_enough && phrase.words().count() == 1 {
+        return Err((0, format!("a prefix has at least {PREFIX_CHARS_MIN} characters before `*`; type more")));
+    }
+
+    let observable = Observable::read(bare);
+    if matches!(observable, Observable::Text(_))
+        && let Some(at) = find_inner_asterisk(part)
+    {
+        return Err((at, "`*` can only end a word, as in `ransom*`; remove it here".to_owned()));
+    }
+
+    let is_plain = !part.contains(QUOTES) && is_long_enough && last_word.chars().all(char::is_alphabetic);
+    let terms = match observable {
+        _ if is_prefix => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
+        Observable::Text(_) if is_plain => return Ok(Some(SearchTextCondition::Plain(phrase))),
+        Observable::Text(_) => vec![SearchTerm::Words(phrase)],
         // Search by value only. That also finds mentions in text, and as words these would be just common numbers.
-        Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value()],
+        Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value_term()],
         // Search both ways: `Node.js`, for example, is both a domain and a product name.
-        _ => vec![value(), SearchTerm::Words(phrase)],
+        _ => vec![value_term(), SearchTerm::Words(phrase)],
     };
     Ok(Some(SearchTextCondition::Fixed(terms)))
+}
+
+/// Returns the byte offset of the first `*` that a letter or digit follows.
+fn find_inner_asterisk(text: &str) -> Option<usize> {
+    let is_inner = |at: &usize| text.get(at + 1..).is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
+    text.match_indices('*').map(|(at, _)| at).find(is_inner)
 }
 
 #[cfg(test)]

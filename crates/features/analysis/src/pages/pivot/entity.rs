@@ -26,25 +26,33 @@ pub(super) struct EntityLink {
 pub(super) fn matrices(page: &Page, entity: &EntityProfile) -> Vec<TechniqueMatrix> {
     let mut techniques = Vec::from_iter(entity.techniques());
     techniques.sort_by(|one, other| other.objects.cmp(&one.objects).then(one.id.cmp(&other.id)));
+
     let mut domains = Vec::from_iter(techniques.iter().map(|technique| technique.domain.as_str()));
     domains.sort_unstable();
     domains.dedup();
-    domains.sort_by_key(|domain| std::cmp::Reverse(techniques.iter().filter(|it| it.domain == *domain).count()));
-    let cells = |belongs: &dyn Fn(&TechniqueUse) -> bool| {
-        Vec::from_iter(techniques.iter().filter(|technique| belongs(technique)).map(|technique| MatrixCell {
-            url: page.topic_url("technique", format!("{} {}", technique.id, technique.name).trim_end()),
-            technique: TechniqueUse::clone(technique),
-            is_in_catalogue: entity.is_in_catalogue(technique),
-        }))
+    domains.sort_by_key(|domain| std::cmp::Reverse(techniques.iter().filter(|used| used.domain == *domain).count()));
+
+    domains.into_iter().map(|domain| build_matrix(page, entity, &techniques, domain)).collect()
+}
+
+/// Arranges the techniques of one `domain` of ATT&CK in a column for each tactic. Empty columns are left out.
+fn build_matrix(page: &Page, entity: &EntityProfile, techniques: &[&TechniqueUse], domain: &str) -> TechniqueMatrix {
+    let to_cell = |technique: &&TechniqueUse| MatrixCell {
+        url: page.topic_url("technique", format!("{} {}", technique.id, technique.name).trim_end()),
+        technique: TechniqueUse::clone(technique),
+        is_in_catalogue: entity.is_in_catalogue(technique),
     };
-    let matrix = |domain: &str| {
-        let tactics = entity.tactics.iter().filter(|tactic| tactic.domain == domain);
-        let columns = tactics.map(|tactic| (tactic.name.clone(), cells(&|technique| technique.serves(tactic))));
-        let rest = ("Tactic unknown".to_owned(), cells(&|it| it.domain == domain && it.tactics.is_empty()));
-        let columns = columns.chain([rest]).filter(|(_, cells)| !cells.is_empty()).collect();
-        TechniqueMatrix { domain: domain.to_owned(), columns }
-    };
-    domains.into_iter().map(matrix).collect()
+
+    let mut columns = Vec::new();
+    for tactic in entity.tactics.iter().filter(|tactic| tactic.domain == domain) {
+        let cells = techniques.iter().filter(|technique| technique.serves(tactic)).map(to_cell);
+        columns.push((tactic.name.clone(), Vec::from_iter(cells)));
+    }
+
+    let unplaced = techniques.iter().filter(|technique| technique.domain == domain && technique.tactics.is_empty());
+    columns.push(("Tactic unknown".to_owned(), unplaced.map(to_cell).collect()));
+    columns.retain(|(_, cells)| !cells.is_empty());
+    TechniqueMatrix { domain: domain.to_owned(), columns }
 }
 
 /// The entities that catalogues connect with this one, under their headings.
@@ -78,7 +86,7 @@ impl TechniqueMatrix {
 }
 
 impl MatrixCell {
-    pub(super) const fn class(&self) -> &'static str {
+    pub(super) const fn css_class(&self) -> &'static str {
         match (self.is_in_catalogue, self.technique.objects) {
             (true, 0) => "idle",
             (true, _) => "info",

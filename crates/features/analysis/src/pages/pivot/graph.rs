@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use cresset_ui::Page;
 use cresset_ui::text::formatted;
 
-use super::link::{PivotLink, source, title};
+use super::link::{PivotLink, display_source, display_title};
 use crate::mention::Mention;
-use crate::related::RelatedObjects;
+use crate::related::{RelatedObject, RelatedObjects};
 
 /// Maximum number of objects and shared features in the graph. The table lists all of them.
 const OBJECTS_MAX: usize = 6;
@@ -57,71 +57,106 @@ pub(super) struct ReportChartPoint {
 }
 
 impl RelatedGraph {
-    pub(super) fn new(page: &Page, answer: &RelatedObjects) -> Self {
-        let hits = answer.related.get(..OBJECTS_MAX).unwrap_or(&answer.related);
-        let holders = |reason: &Mention| hits.iter().filter(|hit| hit.reasons.contains(reason)).count();
-        // Pick each object's rarest shared feature before any second one, so that every object has an edge.
-        let mut chosen: Vec<&Mention> = Vec::new();
-        for reason in (0..FEATURES_MAX).flat_map(|rank| hits.iter().filter_map(move |hit| hit.evidence().nth(rank))) {
-            if chosen.len() < FEATURES_MAX && !chosen.contains(&reason) {
-                chosen.push(reason);
-            }
-        }
-        // Place features near their objects to reduce edge crossings.
-        chosen
-            .sort_by_key(|reason| (hits.iter().position(|hit| hit.reasons.contains(reason)), Reverse(holders(reason))));
+    /// Lays out the best related objects in one column and the features that they share in another, joined by
+    /// edges.
+    pub(super) fn new(page: &Page, result: &RelatedObjects) -> Self {
+        let hits = result.related.get(..OBJECTS_MAX).unwrap_or(&result.related);
+        let chosen = select_features(hits);
+
+        // The shorter column is centred beside the longer one.
         let rows = chosen.len().max(hits.len());
-        let place = |number: usize, count: usize| TOP + ((rows - count) * ROW + (2 * number + 1) * ROW) / 2;
+        let node_y = |row: usize, count: usize| TOP + ((rows - count) * ROW + (2 * row + 1) * ROW) / 2;
 
         let mut features = Vec::new();
         let mut edges = Vec::new();
-        for (number, reason) in chosen.iter().enumerate() {
+        for (row, reason) in chosen.iter().enumerate() {
             let PivotLink { url, text, is_value, .. } = PivotLink::new(page, reason);
-            let y = place(number, chosen.len());
+            let y = node_y(row, chosen.len());
             let class = if is_value { "s2" } else { "s3" };
-            let holding = hits.iter().enumerate().filter(|(_, hit)| hit.reasons.contains(reason));
-            edges.extend(holding.map(|(number, _)| (y, place(number, hits.len()), class)));
+            for (hit_row, hit) in hits.iter().enumerate() {
+                if hit.reasons.contains(reason) {
+                    edges.push((y, node_y(hit_row, hits.len()), class));
+                }
+            }
             features.push(RelatedGraphNode { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
         }
-        let objects = hits.iter().enumerate().map(|(number, hit)| {
-            let full_label = title(&hit.object);
-            let country = hit.object.imported_from.as_deref().or(hit.object.country.as_deref());
-            let label = country.map_or_else(|| full_label.clone(), |country| format!("{country} · {full_label}"));
-            let y = place(number, hits.len());
+
+        let mut objects = Vec::new();
+        for (row, hit) in hits.iter().enumerate() {
+            let full_label = display_title(&hit.object);
+            let label = match hit.object.imported_from.as_deref().or(hit.object.country.as_deref()) {
+                Some(country) => format!("{country} · {full_label}"),
+                None => full_label.clone(),
+            };
+            let y = node_y(row, hits.len());
             let url = format!("/objects/{}", hit.object.uuid);
-            RelatedGraphNode { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url }
-        });
-        Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects: objects.collect(), edges }
+            objects.push(RelatedGraphNode { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url });
+        }
+
+        Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects, edges }
     }
 }
 
+/// Selects the shared features to draw, from top to bottom.
+fn select_features(hits: &[RelatedObject]) -> Vec<&Mention> {
+    // Pick each object's rarest shared feature before any second one, so that every object has an edge.
+    let mut features = Vec::new();
+    for rank in 0..FEATURES_MAX {
+        for feature in hits.iter().filter_map(|hit| hit.evidence().nth(rank)) {
+            if features.len() < FEATURES_MAX && !features.contains(&feature) {
+                features.push(feature);
+            }
+        }
+    }
+
+    // Place features near their objects to reduce edge crossings.
+    features.sort_by_key(|feature| {
+        let first_holder = hits.iter().position(|hit| hit.reasons.contains(feature));
+        let holders = hits.iter().filter(|hit| hit.reasons.contains(feature)).count();
+        (first_holder, Reverse(holders))
+    });
+    features
+}
+
 impl ReportChart {
-    pub(super) fn new(answer: &RelatedObjects) -> Self {
+    /// Plots an object and its related objects by the time of their reports, with a row for each country.
+    pub(super) fn new(result: &RelatedObjects) -> Self {
         // The object itself comes last, so that it is drawn on top.
-        let objects = Vec::from_iter(answer.related.iter().map(|hit| &hit.object).chain([&answer.object]));
+        let objects = Vec::from_iter(result.related.iter().map(|hit| &hit.object).chain([&result.object]));
         let mut by_time = objects.clone();
         by_time.sort_by_key(|object| object.reported_at);
-        let (first, last) = by_time.first().zip(by_time.last()).map_or((0, 0), |(a, b)| (a.reported_at, b.reported_at));
+        let (first, last) = match (by_time.first(), by_time.last()) {
+            (Some(earliest), Some(latest)) => (earliest.reported_at, latest.reported_at),
+            _ => (0, 0),
+        };
+
+        // The country that reported first gets the top row.
         let mut countries = Vec::new();
-        for country in by_time.iter().copied().map(source) {
+        for country in by_time.iter().copied().map(display_source) {
             if !countries.contains(&country) {
                 countries.push(country);
             }
         }
-        let place = |row: usize| 24 + row * 34;
-        let marks = objects.iter().map(|object| {
-            let share = if first == last { 0.5 } else { (object.reported_at - first) as f64 / (last - first) as f64 };
-            ReportChartPoint {
-                x: format!("{:.1}%", 3.0 + 94.0 * share),
-                y: place(countries.iter().position(|country| *country == source(object)).unwrap_or(0)),
-                is_subject: object.uuid == answer.object.uuid,
-                label: title(object),
-            }
-        });
+
+        let row_y = |row: usize| 24 + row * 34;
+        let mut marks = Vec::new();
+        for object in objects {
+            let fraction =
+                if first == last { 0.5 } else { (object.reported_at - first) as f64 / (last - first) as f64 };
+            let row = countries.iter().position(|country| *country == display_source(object)).unwrap_or(0);
+            marks.push(ReportChartPoint {
+                // Leave a margin of 3 % on each side.
+                x: format!("{:.1}%", 3.0 + 94.0 * fraction),
+                y: row_y(row),
+                is_subject: object.uuid == result.object.uuid,
+                label: display_title(object),
+            });
+        }
+
         Self {
-            height: place(countries.len()) - 6,
-            rows: countries.iter().enumerate().map(|(row, country)| (place(row), country.clone())).collect(),
-            marks: marks.collect(),
+            height: row_y(countries.len()) - 6,
+            rows: countries.iter().enumerate().map(|(row, country)| (row_y(row), country.clone())).collect(),
+            marks,
             from: formatted(first, DAY_FORMAT),
             until: formatted(last, DAY_FORMAT),
         }

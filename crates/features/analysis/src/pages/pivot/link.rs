@@ -29,10 +29,10 @@ impl PivotLink {
     }
 }
 
-pub(super) fn title(object: &ObjectRow) -> String {
+pub(super) fn display_title(object: &ObjectRow) -> String {
     mark_exercise(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
 }
 
-pub(super) fn source(object: &ObjectRow) -> String {
+pub(super) fn display_source(object: &ObjectRow) -> String {
     through(object.imported_from.as_deref(), text::source(object.country.as_deref()))
 }

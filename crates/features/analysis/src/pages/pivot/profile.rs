@@ -42,23 +42,33 @@ struct ProfilePage {
     is_sighted: bool,
 }
 
+/// Renders the profile of the value, tag or topic that `token` encodes.
 pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
     let pivot = pivot(&viewer, &token)?;
+
+    // An entity has one page, under its preferred name, to which its aliases lead.
     let redirect = |topic: String| Ok(Redirect::to(&viewer.pivots().url(&Pivot::Topic(topic))).into_response());
     if let Some(topic) = preferred(&viewer, pivot.clone()).await? {
         return redirect(topic);
     }
-    let mut profile = read(&viewer, pivot.clone(), query.has("objects", "all").then_some(OBJECTS_MAX)).await?;
+
+    let limit = if query.has("objects", "all") { Some(OBJECTS_MAX) } else { None };
+    let mut profile = read(&viewer, pivot.clone(), limit).await?;
     // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search(started).await;
+
+    // Reports may show that a name is an entity, although no catalogue knows it.
     if let (Pivot::Name(_), Some(entity)) = (&pivot, &profile.entity) {
         return redirect(entity.topic.clone());
     }
+
     profile.objects.sort_by_key(|object| std::cmp::Reverse(object.reported_at));
     let entity = profile.entity.as_ref();
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
-    let page = viewer.page(SEARCH, if is_value { defang(&profile.name) } else { profile.name.clone() });
+    let title = if is_value { defang(&profile.name) } else { profile.name.clone() };
+    let page = viewer.page(SEARCH, title);
+
     render(&ProfilePage {
         path: format!("/about/{token}"),
         seen_with: seen_with(&page, &profile),
@@ -75,7 +85,7 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: FormF
 pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
     let Pivot::Topic(topic) = pivot(&viewer, &token)? else { return Err(PageError::not_found()) };
-    let request = LayerRequest { topic, domain: Some(query.raw("domain").to_owned()).filter(|it| !it.is_empty()) };
+    let request = LayerRequest { topic, domain: Some(query.raw("domain").to_owned()).filter(|name| !name.is_empty()) };
     let context = viewer.context().clone();
     let found = viewer.read_for(output(Some(ResultExportFormat::Json)), move |reader| {
         Ok(layer(&context, reader, &request).map_err(ServiceError::from)?)
@@ -110,6 +120,7 @@ async fn preferred(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, Page
     }
     let store = ReferenceStore::new(viewer.context());
     let catalogue = viewer.blocking(move || Ok(store.catalogue()?)).await?;
+
     let entity = match &pivot {
         Pivot::Topic(text) => Topic::parse(text).and_then(|topic| catalogue.entity(&topic)),
         Pivot::Name(name) => catalogue.entity_named(name),
@@ -119,6 +130,7 @@ async fn preferred(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, Page
         }
         Pivot::Tag(_) => None,
     };
+
     // An operator may have given an entity's preferred name to another, which must not lead in a circle.
     let is_stable = |topic: &&Topic| catalogue.canonical(topic).name == topic.name;
     let topic = entity.map(|entity| &entity.topic).filter(is_stable).map(written);
@@ -138,7 +150,7 @@ async fn read(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Result<Sub
 }
 
 impl ProfilePage {
-    fn tone(&self) -> &'static str {
+    fn verdict_tone(&self) -> &'static str {
         match self.profile.verdict {
             ProfileVerdict::Active | ProfileVerdict::Exploited => "bad",
             ProfileVerdict::Stale => "warn",
@@ -148,15 +160,15 @@ impl ProfilePage {
         }
     }
 
-    fn objects(&self) -> String {
+    fn format_object_count(&self) -> String {
         format!("{}{}", number(self.profile.coverage.objects), if self.profile.coverage.more { "+" } else { "" })
     }
 
-    fn first(&self) -> u64 {
+    fn first_reported_at(&self) -> u64 {
         self.profile.reporters.first().map_or(0, |reporter| reporter.first)
     }
 
-    fn last(&self) -> u64 {
+    fn last_reported_at(&self) -> u64 {
         self.profile.reporters.iter().map(|reporter| reporter.last).max().unwrap_or(0)
     }
 
@@ -166,16 +178,16 @@ impl ProfilePage {
     }
 
     /// What an object calls the subject, if not by its preferred name.
-    fn spelling(&self, uuid: &str) -> Option<String> {
+    fn find_other_spelling(&self, uuid: &str) -> Option<String> {
         let names = self.profile.entity.as_ref()?.spellings.get(uuid)?.join(", ");
         (names != self.profile.name).then_some(names)
     }
 
-    fn seen(&self) -> usize {
+    fn count_sightings(&self) -> usize {
         self.profile.sightings.iter().map(|tally| tally.seen).sum()
     }
 
-    fn reporters(&self) -> String {
+    fn format_sighting_hubs(&self) -> String {
         reporters(&self.profile.sightings)
     }
 }
@@ -205,6 +217,7 @@ fn chart(days: &[DayTally], now: u64) -> ColumnChart {
     let step = span.div_ceil(COLUMNS_MAX);
     let columns = span.div_ceil(step).max(COLUMNS_MIN);
     let starts = Vec::from_iter((1..=columns).rev().map(|back| (today + 1).saturating_sub(back * step)));
+
     let count = |start: &u64| -> u64 {
         let within = days.iter().filter(|tally| (*start..start + step).contains(&(tally.day / DAY_S)));
         within.map(|tally| tally.objects as u64).sum()

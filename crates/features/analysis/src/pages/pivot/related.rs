@@ -27,17 +27,17 @@ impl HtmlSafe for RelatedObjectsCard {}
 
 impl RelatedObjectsCard {
     /// Builds the card for an object that the viewer has opened. Blocks.
-    pub fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
+    pub fn new(viewer: &Viewer, reader: &Reader<'_>, object: &AuthorisedView) -> Result<Self, PageError> {
         let page = viewer.page(SEARCH, "");
-        let answer = related_to(viewer.context(), reader, shown)?;
+        let answer = related_to(viewer.context(), reader, object)?;
         Ok(Self { graph: RelatedGraph::new(&page, &answer), time_line: ReportChart::new(&answer), page, answer })
     }
 
-    fn reasons(&self, hit: &RelatedObject) -> Vec<PivotLink> {
+    fn build_reason_links(&self, hit: &RelatedObject) -> Vec<PivotLink> {
         hit.evidence().take(REASONS_MAX).map(|reason| PivotLink::new(&self.page, reason)).collect()
     }
 
-    fn further_reasons(hit: &RelatedObject) -> usize {
+    fn count_further_reasons(hit: &RelatedObject) -> usize {
         (hit.shared_values + hit.shared_names).saturating_sub(REASONS_MAX)
     }
 }

@@ -39,20 +39,20 @@ pub(super) fn export(form: &FormFields) -> Option<ResultExportFormat> {
 pub(super) async fn ask<T: Send + 'static>(
     viewer: &Viewer,
     form: &FormFields,
-    question: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
+    query: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
 ) -> Result<Result<T, QueryError>, PageError> {
     let context = viewer.context().clone();
     let with_red = form.has("red", "yes");
     let export = export(form);
-    let answer = viewer.read_for(output(export), move |reader| {
+    let result = viewer.read_for(output(export), move |reader| {
         let reader = if with_red { with_red_unless_exported(reader, export) } else { reader.clone() };
-        match question(&context, &reader) {
-            Ok(answer) => Ok(Ok(answer)),
+        match query(&context, &reader) {
+            Ok(result) => Ok(Ok(result)),
             Err(AnalysisError::Query(fault)) => Ok(Err(fault)),
             Err(AnalysisError::Store(error)) => Err(error.into()),
         }
     });
-    padded_search(answer).await
+    padded_search(result).await
 }
 
 pub(super) fn reject(form: &mut FormFields, field: &str, fault: &QueryError) {
@@ -61,15 +61,15 @@ pub(super) fn reject(form: &mut FormFields, field: &str, fault: &QueryError) {
 }
 
 pub(super) fn file<T: Serialize>(
-    answer: &T,
+    result: &T,
     export: ResultExportFormat,
     to_csv: fn(&T) -> String,
 ) -> Result<Response, PageError> {
     let (media_type, name, content) = match export {
         // The byte order mark tells spreadsheets that the text is in UTF-8.
-        ResultExportFormat::Csv => ("text/csv; charset=utf-8", "search.csv", format!("\u{feff}{}", to_csv(answer))),
+        ResultExportFormat::Csv => ("text/csv; charset=utf-8", "search.csv", format!("\u{feff}{}", to_csv(result))),
         ResultExportFormat::Json => {
-            let json = serde_json::to_string_pretty(answer).map_err(|error| PageError::internal(&error))?;
+            let json = serde_json::to_string_pretty(result).map_err(|error| PageError::internal(&error))?;
             ("application/json", "search.json", json)
         }
     };

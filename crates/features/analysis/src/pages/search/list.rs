@@ -57,7 +57,7 @@ impl LookupResultsPage {
         Self { rows, filter, known, total, number, pages, is_incomplete: incomplete }
     }
 
-    fn filters(&self) -> [(&'static str, &'static str, usize); 3] {
+    fn filter_options(&self) -> [(&'static str, &'static str, usize); 3] {
         [("all", "All", self.total), ("known", "Known", self.known), ("unknown", "Unknown", self.total - self.known)]
     }
 

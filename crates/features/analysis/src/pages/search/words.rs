@@ -76,24 +76,37 @@ pub(super) async fn newest(viewer: Viewer) -> PageResult {
     find(viewer, FormFields::default()).await
 }
 
+/// Runs the search in `form`, and responds with a page of results, or with a file if the form asks for an export.
 pub(super) async fn find(viewer: Viewer, mut form: FormFields) -> PageResult {
+    let export_format = export(&form);
     let request = SearchRequest {
-        limit: export(&form).is_none().then_some(ROWS),
+        limit: if export_format.is_some() { None } else { Some(ROWS) },
         cursor: form.optional("cursor"),
-        export: export(&form),
+        export: export_format,
         ..search_request(&form)
     };
-    let answer = ask(&viewer, &form, move |context, reader| TextSearchResults::to(context, reader, &request)).await?;
-    let answer = answer.map_err(|fault| reject(&mut form, fault.field, &fault)).ok();
-    if let (Some(TextSearchResults { found, .. }), Some(export)) = (&answer, export(&form)) {
-        if found.next.is_some() {
+
+    let outcome = ask(&viewer, &form, move |context, reader| TextSearchResults::to(context, reader, &request)).await?;
+    let results = match outcome {
+        Ok(results) => Some(results),
+        Err(fault) => {
+            reject(&mut form, fault.field, &fault);
+            None
+        }
+    };
+
+    if let (Some(results), Some(format)) = (&results, export_format) {
+        // A file has no next page, so refuse rather than export only a part.
+        if results.found.next.is_some() {
             return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
                 .hint("Go back, and export one period or country at a time."));
         }
-        return file(found, export, SearchPage::to_csv);
+        return file(&results.found, format, SearchPage::to_csv);
     }
-    let mut page = TextSearchPage::new(&viewer, form, answer);
-    if page.is_cleared && page.is_start() {
+
+    // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
+    let mut page = TextSearchPage::new(&viewer, form, results);
+    if page.is_cleared && page.is_start_page() {
         page.closed = viewer.read(|reader| Ok(newest_red(&reader.with_red())?)).await?;
     }
     render_with(page.form.status(), &page)
@@ -122,38 +135,51 @@ fn has_any(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreErr
     Ok(is_found)
 }
 
-impl TextSearchResults {
-    fn to(context: &GatewayContext, reader: &Reader<'_>, request: &SearchRequest) -> Result<Self, AnalysisError> {
-        let mut answer = Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
-        if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
-            return Ok(answer);
+/// Finds the topics with this name in the catalogues or, if they have none, in the visible objects.
+fn find_named_topics(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<Vec<Topic>, StoreError> {
+    let catalogue = ReferenceStore::new(context).catalogue()?;
+    let mut topics = Vec::from_iter(catalogue.named(name).into_iter().map(|entity| entity.topic.clone()));
+    if !topics.is_empty() {
+        return Ok(topics);
+    }
+
+    for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)) {
+        // A search for an actor also tries titles, and so would call any word of a title an actor.
+        if has_any(reader, catalogue.stated_terms(&topic))? {
+            topics.push(catalogue.canonical(&topic));
         }
+    }
+    Ok(topics)
+}
+
+impl TextSearchResults {
+    /// Runs a search. For its first page, also finds the value, topics or name that the search text stands for.
+    fn to(context: &GatewayContext, reader: &Reader<'_>, request: &SearchRequest) -> Result<Self, AnalysisError> {
+        let mut results =
+            Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
+        if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
+            return Ok(results);
+        }
+
         if SearchValue::read(&request.text).kind() != "text" {
             let lookup = LookupRequest { values: vec![request.text.clone()], ..LookupRequest::default() };
-            answer.value = look_up(context, reader, &lookup)?.values.pop();
-            return Ok(answer);
+            results.value = look_up(context, reader, &lookup)?.values.pop();
+            return Ok(results);
         }
-        let finds = |request| {
-            search(context, reader, &SearchRequest { limit: Some(1), ..request }).map(|it| !it.hits.is_empty())
-        };
+
         let name = request.text.trim_matches('"');
-        let catalogue = ReferenceStore::new(context).catalogue()?;
-        answer.topics.extend(catalogue.named(name).into_iter().map(|entity| entity.topic.clone()));
-        let is_known = !answer.topics.is_empty();
-        for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)).filter(|_| !is_known) {
-            // A search for an actor also tries titles, and so would call any word of a title an actor.
-            let is_reported = has_any(reader, catalogue.stated_terms(&topic))?;
-            answer.topics.extend(is_reported.then(|| catalogue.canonical(&topic)));
+        results.topics = find_named_topics(context, reader, name)?;
+
+        // Text that names no topic may still be a name, if some object has it as a phrase.
+        let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
+        if is_plain && results.topics.is_empty() && !results.found.hits.is_empty() {
+            let phrase_request =
+                SearchRequest { text: format!("\"{name}\""), limit: Some(1), ..SearchRequest::default() };
+            if !search(context, reader, &phrase_request)?.hits.is_empty() {
+                results.name = Some(name.to_owned());
+            }
         }
-        let is_plain = name.chars().all(|it| it.is_alphanumeric() || " -_.'".contains(it));
-        if is_plain
-            && answer.topics.is_empty()
-            && !answer.found.hits.is_empty()
-            && finds(SearchRequest { text: format!("\"{name}\""), ..SearchRequest::default() })?
-        {
-            answer.name = Some(name.to_owned());
-        }
-        Ok(answer)
+        Ok(results)
     }
 }
 
@@ -178,21 +204,21 @@ impl TextSearchPage {
         }
     }
 
-    fn conditions(&self) -> Vec<(&'static str, String)> {
+    fn list_conditions(&self) -> Vec<(&'static str, String)> {
         let given =
             CONDITIONS.into_iter().flat_map(|name| self.form.all(name).into_iter().map(move |value| (name, value)));
         given.filter(|(_, value)| !value.trim().is_empty()).collect()
     }
 
     fn can_be_saved(&self) -> bool {
-        self.conditions().iter().any(|(name, _)| !NOT_SELECTING.contains(name))
+        self.list_conditions().iter().any(|(name, _)| !NOT_SELECTING.contains(name))
     }
 
-    fn is_start(&self) -> bool {
-        self.conditions().is_empty()
+    fn is_start_page(&self) -> bool {
+        self.list_conditions().is_empty()
     }
 
-    fn orders(&self) -> [(&'static str, &'static str); 4] {
+    fn sort_order_options(&self) -> [(&'static str, &'static str); 4] {
         [("relevance", "Best match"), ("newest", "Last received"), ("oldest", "First received"), ("title", "By title")]
     }
 }

@@ -69,15 +69,18 @@ impl AttackObjects {
             return Err(Problem::hinted("it is a report, not a catalogue", "share it with `cresset publish`"));
         }
         // Groups and software belong to several domains, so the matrix decides if there is one.
-        let of_matrix = self.source.matrices.values().map(|(domain, _)| domain).min_by_key(|it| *it != ENTERPRISE);
+        let of_matrix =
+            self.source.matrices.values().map(|(domain, _)| domain).min_by_key(|domain| *domain != ENTERPRISE);
         let most_common = self.domains.iter().max_by_key(|(domain, count)| (**count, *domain == ENTERPRISE));
         let name = of_matrix.or(most_common.map(|(domain, _)| domain)).map_or(ENTERPRISE, String::as_str).to_owned();
         Ok(ReferenceSource { name, ..self.source })
     }
 
+    /// Adds one STIX object of the bundle to the catalogue. An object that lacks a required field is skipped.
     fn add(&mut self, object: &AttackObject) -> Option<()> {
         self.is_report |= REPORT_TYPES.contains(&object.type_name.as_str());
         let uuid = uuid_of(&object.id)?;
+
         let kind = match object.type_name.as_str() {
             "intrusion-set" => TopicKind::Actor,
             "malware" | "tool" => TopicKind::Malware,
@@ -86,10 +89,14 @@ impl AttackObjects {
             "relationship" => return self.add_link(object),
             _ => return self.add_structure(uuid, object),
         };
-        let phases = || object.kill_chain_phases.iter().flatten().filter(|it| is_of_attack(&it.kill_chain_name));
-        let stated = object.x_mitre_domains.iter().flatten().filter_map(|name| domain_of(name));
-        let domain =
-            phases().find_map(|phase| domain_of(&phase.kill_chain_name)).or(stated.min_by_key(|it| it != ENTERPRISE));
+
+        // The kill chain tells the domain best. Otherwise take a stated one, and Enterprise before the others.
+        let phases = Vec::from_iter(
+            object.kill_chain_phases.iter().flatten().filter(|phase| is_of_attack(&phase.kill_chain_name)),
+        );
+        let phase_domain = phases.iter().find_map(|phase| domain_of(&phase.kill_chain_name));
+        let domain = phase_domain.or(object.stated_domain());
+
         let aliases = object.aliases.iter().chain(&object.x_mitre_aliases).flatten();
         let record = ReferenceRecord {
             kind,
@@ -97,10 +104,11 @@ impl AttackObjects {
             id: Some(object.attack_id().filter(|id| is_attack_id(kind, id))?.to_owned()),
             aliases: aliases.filter_map(|alias| checked_name(alias)).take(ALIASES_MAX).collect(),
             description: summary(object.description.as_deref().unwrap_or_default()),
-            tactics: phases().filter_map(|phase| checked_name(&phase.phase_name)).take(ALIASES_MAX).collect(),
+            tactics: phases.iter().filter_map(|phase| checked_name(&phase.phase_name)).take(ALIASES_MAX).collect(),
             domain: domain.clone(),
             modified: object.modified().unwrap_or_default(),
         };
+
         self.source.add(uuid, record);
         *self.domains.entry(domain?).or_default() += 1;
         Some(())
@@ -121,19 +129,23 @@ impl AttackObjects {
         Some(())
     }
 
+    /// Adds an object that describes ATT&CK itself: a tactic, a matrix or the collection. Other types are ignored.
     fn add_structure(&mut self, uuid: String, object: &AttackObject) -> Option<()> {
         match object.type_name.as_str() {
             "x-mitre-tactic" => {
-                let names =
-                    (checked_name(object.x_mitre_shortname.as_deref()?)?, checked_name(object.name.as_deref()?)?);
-                self.source.tactics.insert(uuid, names);
+                let short_name = checked_name(object.x_mitre_shortname.as_deref()?)?;
+                let name = checked_name(object.name.as_deref()?)?;
+                self.source.tactics.insert(uuid, (short_name, name));
             }
+
             "x-mitre-matrix" if object.x_mitre_deprecated != Some(true) => {
                 let stated = object.x_mitre_domains.iter().flatten().map(String::as_str);
                 let domain = object.attack_id().into_iter().chain(stated).find_map(domain_of)?;
                 let columns = object.tactic_refs.iter().flatten().filter_map(|id| uuid_of(id));
                 self.source.matrices.insert(uuid, (domain, columns.take(ALIASES_MAX).collect()));
             }
+
+            // Only a whole release has a collection.
             "x-mitre-collection" => {
                 self.source.is_complete = true;
                 self.source.edition = object.modified();
@@ -149,8 +161,13 @@ impl AttackObject {
     fn attack_id(&self) -> Option<&str> {
         let references = self.external_references.iter().flatten();
         references
-            .filter(|it| it.source_name.as_deref().is_some_and(is_of_attack))
-            .find_map(|it| it.external_id.as_deref())
+            .filter(|reference| reference.source_name.as_deref().is_some_and(is_of_attack))
+            .find_map(|reference| reference.external_id.as_deref())
+    }
+
+    fn stated_domain(&self) -> Option<String> {
+        let domains = self.x_mitre_domains.as_ref()?.iter().filter_map(|name| domain_of(name));
+        domains.min_by_key(|domain| domain != ENTERPRISE)
     }
 
     fn modified(&self) -> Option<u64> {

@@ -47,12 +47,16 @@ struct ClusterRelation {
 }
 
 impl GalaxyClusters {
+    /// Converts the clusters to a catalogue. Fails if `galaxy` is not a type that names actors, malware, campaigns
+    /// or techniques.
     pub(super) fn finish(self, galaxy: &str, version: &Value) -> Result<ReferenceSource, Problem> {
         let kind = kind_of_galaxy(galaxy).filter(|kind| *kind != TopicKind::Vulnerability && is_slug(galaxy));
-        let kind = kind.ok_or_else(|| {
+        let Some(kind) = kind else {
             let problem = format!("the galaxy {} has no actors, malware, campaigns or techniques", quoted(galaxy));
-            Problem::hinted(problem, "import a galaxy such as `threat-actor` or `malpedia`")
-        })?;
+            return Err(Problem::hinted(problem, "import a galaxy such as `threat-actor` or `malpedia`"));
+        };
+
+        // The version may be a number or a string.
         let edition = version.as_f64().map(|number| number as u64).or_else(|| version.as_str()?.parse().ok());
         let mut source = ReferenceSource {
             name: format!("{GALAXY_PREFIX}{galaxy}"),
@@ -61,14 +65,20 @@ impl GalaxyClusters {
             is_complete: true,
             ..ReferenceSource::default()
         };
+
         for cluster in self.0 {
             let Some(record) = cluster.record(kind) else { continue };
             let key = cluster.uuid.as_deref().and_then(uuid_of).unwrap_or_else(|| record.name.clone());
+
             for relation in cluster.related.iter().flatten() {
                 let Some(target) = relation.target.as_deref().and_then(uuid_of) else { continue };
                 match relation.type_name.as_deref() {
-                    Some("uses") => drop(source.uses.entry(key.clone()).or_default().insert(target)),
-                    Some("revoked-by") => drop(source.successors.insert(key.clone(), target)),
+                    Some("uses") => {
+                        source.uses.entry(key.clone()).or_default().insert(target);
+                    }
+                    Some("revoked-by") => {
+                        source.successors.insert(key.clone(), target);
+                    }
                     _ => {}
                 }
             }
@@ -79,17 +89,26 @@ impl GalaxyClusters {
 }
 
 impl GalaxyCluster {
+    /// Converts the cluster to a record. Returns `None` if its name is invalid, or if it is a technique without an
+    /// ATT&CK id.
     fn record(&self, kind: TopicKind) -> Option<ReferenceRecord> {
         let no_meta = ClusterMeta::default();
         let meta = self.meta.as_ref().unwrap_or(&no_meta);
+
         // The galaxies that are made from ATT&CK append the id to the name.
         let suffixed = self.value.rsplit_once(" - ").filter(|(_, id)| is_attack_id(kind, id));
         let id = suffixed.map(|(_, id)| id).or(texts(&meta.external_id).find(|id| is_attack_id(kind, id)));
+        if kind == TopicKind::Technique && id.is_none() {
+            return None;
+        }
+
+        // The tactic is the part of a kill chain phase after its last colon.
         let tactics = texts(&meta.kill_chain).filter_map(|phase| checked_name(phase.rsplit(':').next()?));
         let mut tactics = Vec::from_iter(tactics.take(ALIASES_MAX));
         tactics.sort_unstable();
         tactics.dedup();
-        (kind != TopicKind::Technique || id.is_some()).then_some(ReferenceRecord {
+
+        Some(ReferenceRecord {
             kind,
             name: checked_name(suffixed.map_or(self.value.as_str(), |(name, _)| name))?,
             id: id.map(str::to_owned),

@@ -27,25 +27,31 @@ struct ReferenceFile {
     version: serde_json::Value,
 }
 
+/// Parses a bundle of ATT&CK or the clusters of a galaxy. Refuses a file that is too large or describes nothing.
 pub(super) fn parse(file: impl Read) -> Result<ReferenceSource, Problem> {
     let mut file = BufReader::with_capacity(64 << 10, file.take(FILE_BYTES_MAX as u64));
     if file.fill_buf().is_ok_and(|start| start.starts_with(BYTE_ORDER_MARK)) {
         file.consume(BYTE_ORDER_MARK.len());
     }
-    let read = serde_json::from_reader::<_, ReferenceFile>(&mut file).map_err(|error| match error.classify() {
-        _ if file.get_ref().limit() == 0 => {
-            Problem::hinted(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20), EXPECTED)
+
+    let document: ReferenceFile = match serde_json::from_reader(&mut file) {
+        Ok(document) => document,
+        // To the parser, reaching the size limit looks like the end of the file.
+        Err(_) if file.get_ref().limit() == 0 => {
+            return Err(Problem::hinted(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20), EXPECTED));
         }
-        serde_json::error::Category::Eof => Problem::hinted("it is empty or cut short", "download it again"),
-        _ => Problem::hinted(format!("it cannot be read: {error}"), EXPECTED),
-    })?;
-    let source = match read {
+        Err(error) if error.is_eof() => return Err(Problem::hinted("it is empty or cut short", "download it again")),
+        Err(error) => return Err(Problem::hinted(format!("it cannot be read: {error}"), EXPECTED)),
+    };
+
+    let source = match document {
         ReferenceFile { objects: Some(objects), .. } => objects.finish()?,
         ReferenceFile { values: Some(clusters), type_name: Some(galaxy), version, .. } => {
             clusters.finish(&galaxy, &version)?
         }
         _ => return Err(Problem::hinted("it is neither a STIX bundle nor the clusters of a galaxy", EXPECTED)),
     };
+
     if source.records.is_empty() && source.links() == 0 && source.tactics.is_empty() && source.matrices.is_empty() {
         return Err(Problem::hinted("it describes no actor, malware, campaign or technique", EXPECTED));
     }
