@@ -1,5 +1,6 @@
 //! Finds the constituents whose assets an object mentions.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -75,24 +76,32 @@ impl ConcernService {
     pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConcernedAccounts>, StoreError> {
         let Some(handle) = reader.current(id)? else { return Ok(None) };
         let Some(object) = self.head(reader, &handle)? else { return Ok(None) };
+
         let (accounts, matcher) = self.matcher();
         let products = self.exploited_products()?;
         let mut views = ObjectViewCache::new(&self.access, &products, &handle, true);
         let viewer = reader.principal();
         let output = reader.output();
+
+        // The index of assets only narrows the search, so each candidate is then matched exactly.
+        let candidates = match views.subjects(viewer, output)? {
+            Some(subjects) => matcher.candidates(&subjects, &products),
+            None => BTreeSet::new(),
+        };
         let mut rows = Vec::new();
-        let candidates = views.subjects(viewer, output)?.map(|subjects| matcher.candidates(&subjects, &products));
-        for account in candidates.iter().flatten().filter_map(|id| accounts.get(id)) {
+        for account in candidates.iter().filter_map(|id| accounts.get(id)) {
             let Some(assets) = account.assets.as_deref() else { continue };
             let reasons = views.reasons(viewer, output, assets)?;
             if !reasons.is_empty() {
+                // The account itself may be allowed to see less than the operator.
                 let readable = ReasonVisibility::of(&reasons, &views.own_reasons(account)?);
                 rows.push((account.clone(), reasons, readable));
             }
         }
+
         rows.sort_by_cached_key(|(account, reasons, _)| {
-            let status = reasons.iter().map(|reason| reason.status).min();
-            (status, account.organisation.name.to_lowercase(), account.name.clone())
+            let most_severe = reasons.iter().map(|reason| reason.status).min();
+            (most_severe, account.organisation.name.to_lowercase(), account.name.clone())
         });
         let exploited = self.exploited.catalogue()?;
         Ok(Some(ConcernedAccounts { object, rows, exploited }))
@@ -118,8 +127,9 @@ impl ConcernService {
     fn concerned(&self, subjects: &ObjectAssetIndex) -> Result<Vec<Arc<Account>>, StoreError> {
         let (accounts, matcher) = self.matcher();
         let mut found = matcher.by_products(subjects, &*self.exploited_products()?);
-        let has_host =
-            |account: &Arc<Account>| account.assets.as_deref().is_some_and(|it| !subjects.hosts_inside(it).is_empty());
+        let has_host = |account: &Arc<Account>| {
+            account.assets.as_deref().is_some_and(|assets| !subjects.hosts_inside(assets).is_empty())
+        };
         found.extend(matcher.by_hosts(subjects).into_iter().filter(|id| accounts.get(id).is_some_and(has_host)));
         Ok(found.iter().filter_map(|id| accounts.get(id)).cloned().collect())
     }

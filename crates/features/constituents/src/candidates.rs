@@ -21,7 +21,7 @@ use crate::product::RegisteredProduct;
 /// Objects keyed by storage time and UUID.
 pub(crate) type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
 
-/// The objects of a period that may concern an organisation.
+/// Finds the objects stored within a period that may name one of an organisation's assets.
 pub(crate) fn of_assets(
     reader: &Reader<'_>,
     assets: &Assets,
@@ -30,38 +30,47 @@ pub(crate) fn of_assets(
 ) -> Result<Candidates, StoreError> {
     let mut hosts = Vec::new();
     let mut products = Vec::new();
-    let mut has_system = false;
+    let mut has_as_number = false;
     for asset in assets.entries() {
         match asset {
             Asset::Network(range) => hosts.extend(range.networks().iter().map(ToString::to_string)),
             Asset::Domain(name) => hosts.extend([name.clone(), format!("*.{name}")]),
             Asset::AutonomousSystem(_) => {
-                has_system = true;
+                has_as_number = true;
                 hosts.push(asset.to_string());
             }
             Asset::Product(text) => products.extend(RegisteredProduct::read(text)),
         }
     }
-    let hosts = Vec::from_iter(hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))));
-    let entries = products.iter().flat_map(|product| exploited.matching(product)).flat_map(|it| &it.entries);
-    let cves = BTreeSet::from_iter(entries.filter_map(|entry| Topic::new(TopicKind::Vulnerability, &entry.cve)));
-    let cves = Vec::from_iter(cves.into_iter().map(SearchTerm::Topic));
-    let query = |format: Option<&str>, terms| Query {
-        format: format.map(str::to_owned),
-        stored: stored.clone(),
-        terms,
-        ..Query::default()
-    };
-    let any = |format, terms: Vec<SearchTerm>| (!terms.is_empty()).then(|| query(format, vec![terms]));
-    let queries = [
-        any(None, hosts),
-        any(Some(CSAF_MEDIA_TYPE), product_terms(&products)),
-        any(Some(MISP_MEDIA_TYPE), cves.clone()),
-        any(Some(STIX_MEDIA_TYPE), cves),
-        // AS numbers in IntelMQ events are not indexed, so every batch is a candidate for an account that registered an AS.
-        has_system.then(|| query(Some(INTELMQ_MEDIA_TYPE), Vec::new())),
+    let host_terms = Vec::from_iter(hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))));
+
+    // Hosts count in any format. Products count in advisories, and in reports through their exploited vulnerabilities.
+    let cve_terms = build_exploited_cve_terms(&products, exploited);
+    let searches = [
+        (None, host_terms),
+        (Some(CSAF_MEDIA_TYPE), product_terms(&products)),
+        (Some(MISP_MEDIA_TYPE), cve_terms.clone()),
+        (Some(STIX_MEDIA_TYPE), cve_terms),
     ];
-    collect(queries.iter().flatten().flat_map(|query| reader.scan(query)))
+    let mut queries = Vec::new();
+    for (format, terms) in searches {
+        if !terms.is_empty() {
+            let format = format.map(str::to_owned);
+            queries.push(Query { format, stored: stored.clone(), terms: vec![terms], ..Query::default() });
+        }
+    }
+
+    // AS numbers in IntelMQ events are not indexed, so every batch is a candidate for an account that registered an AS.
+    if has_as_number {
+        queries.push(Query { format: Some(INTELMQ_MEDIA_TYPE.to_owned()), stored, ..Query::default() });
+    }
+    collect(queries.iter().flat_map(|query| reader.scan(query)))
+}
+
+fn build_exploited_cve_terms(products: &[RegisteredProduct], exploited: &ExploitedProducts) -> Vec<SearchTerm> {
+    let entries = products.iter().flat_map(|product| exploited.matching(product)).flat_map(|listed| &listed.entries);
+    let cves = BTreeSet::from_iter(entries.filter_map(|entry| Topic::new(TopicKind::Vulnerability, &entry.cve)));
+    cves.into_iter().map(SearchTerm::Topic).collect()
 }
 
 /// The advisories that may have one of the terms.

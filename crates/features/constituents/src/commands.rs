@@ -51,16 +51,18 @@ pub struct ConcernsArguments {
 /// Runs `cresset concerns`.
 pub fn run(client: &ControlClient, arguments: &ConcernsArguments, output: Output) -> CommandResult {
     if !arguments.product.is_empty() {
-        let answer: PreviewResponse =
+        let response: PreviewResponse =
             client.post(PREVIEW_ROUTE, &PreviewRequest { products: arguments.product.clone() })?;
-        return output.finish(&answer, |answer| previews(&answer.matches));
+        return output.finish(&response, |response| previews(&response.matches));
     }
+
     if let Some(object) = &arguments.object {
         let query =
             QueryStringBuilder::default().with("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
         let path = format!("/v1/objects/{}/constituents", percent_encode(object));
         return output.finish(&client.get_with::<ConcernedAccountsResponse>(&path, query)?, audience);
     }
+
     let query = QueryStringBuilder::default()
         .with("account", arguments.account.as_ref())
         .with("since", arguments.since.map(|since| since.0))
@@ -83,9 +85,11 @@ pub fn finish_registration<T: Serialize>(
         answer: &'a T,
         matches: Vec<ProductPreview>,
     }
+
     if products.is_empty() {
         return output.finish(answer, |_| text);
     }
+
     let request = PreviewRequest { products: products.iter().take(PREVIEWED_MAX).cloned().collect() };
     let matches = match client.post::<PreviewResponse>(PREVIEW_ROUTE, &request) {
         Ok(found) => found.matches,
@@ -95,6 +99,7 @@ pub fn finish_registration<T: Serialize>(
                 .finish(answer, |_| format!("{}\nwarning: cannot check the products: {error}", text.trim_end()));
         }
     };
+
     let mut text = format!("{}\n\n{}", text.trim_end(), previews(&matches));
     if products.len() > PREVIEWED_MAX {
         let others = counted(products.len() - PREVIEWED_MAX, "further product");
@@ -106,46 +111,54 @@ pub fn finish_registration<T: Serialize>(
 fn previews(found: &[ProductPreview]) -> String {
     found
         .iter()
-        .map(|one| format!("{}\n  {}\n", clean(&one.product), clean(&one.to_string())))
+        .map(|preview| format!("{}\n  {}\n", clean(&preview.product), clean(&preview.to_string())))
         .collect::<Vec<_>>()
         .concat()
 }
 
-fn audience(answer: &ConcernedAccountsResponse) -> String {
-    let mut text = format!("{}\nIt concerns {}", heading(&answer.object), counted(answer.total, "account"));
-    text += &match answer.excluded {
+fn audience(response: &ConcernedAccountsResponse) -> String {
+    let mut text = format!("{}\nIt concerns {}", heading(&response.object), counted(response.total, "account"));
+    text += &match response.excluded {
         0 => ".\n".to_owned(),
         excluded => format!("; {excluded} of them may not read it.\n"),
     };
-    for one in &answer.constituents {
-        let name = if one.name == one.organisation { String::new() } else { format!(", {}", clean(&one.name)) };
-        text += &format!("\n{}{name} ({}){}\n", clean(&one.organisation), one.account, remark(Some(one.readable)));
-        text += &reasons(&one.reasons);
+    for account in &response.constituents {
+        let name =
+            if account.name == account.organisation { String::new() } else { format!(", {}", clean(&account.name)) };
+        text += &format!(
+            "\n{}{name} ({}){}\n",
+            clean(&account.organisation),
+            account.account,
+            remark(Some(account.readable))
+        );
+        text += &reasons(&account.reasons);
     }
-    if answer.total > answer.constituents.len() {
-        text += &format!("\nand {} more: raise --limit\n", answer.total - answer.constituents.len());
+    if response.total > response.constituents.len() {
+        text += &format!("\nand {} more: raise --limit\n", response.total - response.constituents.len());
     }
     text
 }
 
-fn objects(answer: &ConcernsResponse) -> String {
-    let name = format!("{} ({})", clean(&answer.organisation), answer.account);
-    if answer.assets == 0 {
-        return format!("{name} has no assets. `cresset account assets {}` registers them.\n", answer.account);
+fn objects(response: &ConcernsResponse) -> String {
+    let name = format!("{} ({})", clean(&response.organisation), response.account);
+    if response.assets == 0 {
+        return format!("{name} has no assets. `cresset account assets {}` registers them.\n", response.account);
     }
-    let mut text = format!("{name}: {}\n", counted(answer.found.items.len(), "object"));
-    for item in &answer.found.items {
+
+    let mut text = format!("{name}: {}\n", counted(response.found.items.len(), "object"));
+    for item in &response.found.items {
         text += &format!("\n{}{}\n{}", heading(&item.object), remark(item.readable), reasons(&item.reasons));
     }
-    if !answer.found.exploited.is_empty() {
+
+    if !response.found.exploited.is_empty() {
         text += "\nKnown exploited vulnerabilities. The lists give no versions, so check the vendor's advisory.\n";
     }
-    for reason in answer.found.exploited.iter().map(|one| &one.reason) {
+    for reason in response.found.exploited.iter().map(|concern| &concern.reason) {
         let line = format!("{}: {} (registered: {})", reason.value, reason.vulnerability_ids(), reason.asset);
         text += &format!("  {}\n", clean(&line));
     }
-    if answer.found.more {
-        text += &format!("\nTo see older objects, add --cursor {}\n", answer.found.cursor);
+    if response.found.more {
+        text += &format!("\nTo see older objects, add --cursor {}\n", response.found.cursor);
     }
     text
 }

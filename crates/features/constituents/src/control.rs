@@ -84,13 +84,13 @@ pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
 
 async fn of_products(State(concerns): State<Arc<ConcernService>>, body: Body) -> ApiResult<PreviewResponse> {
     let PreviewRequest { products } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let answer = blocking(move || {
+    let response = blocking(move || {
         if products.len() > PREVIEWED_MAX {
             return Err(ServiceError::usage(format!("give at most {PREVIEWED_MAX} products at a time")));
         }
         Ok(PreviewResponse { matches: concerns.preview(&concerns.operator(), &products)? })
     });
-    Ok(Json(answer.await?))
+    Ok(Json(response.await?))
 }
 
 async fn of_object(
@@ -102,7 +102,7 @@ async fn of_object(
         ServiceError::usage("invalid object id: expected a UUID")
             .hint("`cresset list` and `cresset search` show the UUIDs")
     })?;
-    let answer = blocking(move || {
+    let response = blocking(move || {
         let audience = concerns.audience(&concerns.operator(), &uuid)?.ok_or_else(|| {
             ServiceError::not_found("that object").hint("withdrawn objects and TLP:RED are not compared with assets")
         })?;
@@ -112,7 +112,7 @@ async fn of_object(
         let excluded = audience.excluded();
         Ok(ConcernedAccountsResponse { object: audience.object, total, excluded, constituents })
     });
-    Ok(Json(answer.await?))
+    Ok(Json(response.await?))
 }
 
 async fn of_account(
@@ -120,7 +120,7 @@ async fn of_account(
     Params(ConcernsQuery { account, since, cursor, limit }): Params<ConcernsQuery>,
 ) -> ApiResult<ConcernsResponse> {
     let selection = ConcernSelection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
-    let answer = blocking(move || {
+    let response = blocking(move || {
         let account = AccountPin::default().resolve(&concerns.accounts(), &account);
         let account = account.map_err(|error| ServiceError::of(ErrorKind::NotFound, &error))?;
         Ok(ConcernsResponse {
@@ -130,5 +130,5 @@ async fn of_account(
             found: concerns.newest(&concerns.operator(), &account, &selection)?,
         })
     });
-    Ok(Json(answer.await?))
+    Ok(Json(response.await?))
 }

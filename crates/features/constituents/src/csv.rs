@@ -19,15 +19,18 @@ pub fn items_csv(found: &ConcernList, is_for_operator: bool) -> String {
         let stored = time(object.stored);
         let from = object.from.as_deref().unwrap_or_default();
         let mut cells = vec![stored.as_str(), &object.uuid, &object.title, &object.format, &object.tlp, from];
-        cells.extend(readable.map(ReasonVisibility::answer).filter(|_| is_for_operator));
+        if is_for_operator {
+            cells.extend(readable.map(ReasonVisibility::answer));
+        }
         add_rows(&mut text, &cells, reasons);
     }
-    for one in &found.exploited {
-        let stored = time(one.stored);
+
+    for concern in &found.exploited {
+        let stored = time(concern.stored);
         let mut cells =
             vec![stored.as_str(), "", "Known exploited vulnerabilities", "exploited", Tlp::Clear.label(), ""];
         cells.extend(is_for_operator.then_some(ReasonVisibility::All.answer()));
-        add_rows(&mut text, &cells, std::slice::from_ref(&one.reason));
+        add_rows(&mut text, &cells, std::slice::from_ref(&concern.reason));
     }
     text
 }
@@ -36,11 +39,12 @@ pub fn items_csv(found: &ConcernList, is_for_operator: bool) -> String {
 pub fn audience_csv(audience: &ConcernedAccounts) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");
-    for one in audience.constituents(0..audience.count()) {
-        let email = one.email.as_deref().unwrap_or_default();
-        let may_read = one.readable.answer();
-        let cells = [one.organisation.as_str(), &one.name, &one.account, email, may_read, &audience.object.tlp];
-        add_rows(&mut text, &cells, &one.reasons);
+    for account in audience.constituents(0..audience.count()) {
+        let email = account.email.as_deref().unwrap_or_default();
+        let may_read = account.readable.answer();
+        let cells =
+            [account.organisation.as_str(), &account.name, &account.account, email, may_read, &audience.object.tlp];
+        add_rows(&mut text, &cells, &account.reasons);
     }
     text
 }
@@ -48,8 +52,9 @@ pub fn audience_csv(audience: &ConcernedAccounts) -> String {
 fn add_rows(text: &mut String, first: &[&str], reasons: &[AssetMatchReason]) {
     for reason in reasons {
         let ids = |only_exploited: bool| {
-            let selected = reason.vulnerabilities.iter().filter(|one| one.is_exploited() || !only_exploited);
-            selected.map(|one| one.id.as_str()).collect::<Vec<_>>().join("; ")
+            let selected =
+                reason.vulnerabilities.iter().filter(|vulnerability| vulnerability.is_exploited() || !only_exploited);
+            selected.map(|vulnerability| vulnerability.id.as_str()).collect::<Vec<_>>().join("; ")
         };
         let AssetMatchReason { status, value, asset, detail, .. } = reason;
         let all = ids(false);

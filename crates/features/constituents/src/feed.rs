@@ -90,22 +90,35 @@ impl ConcernService {
         account: &Account,
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
-        let mut filler = ConcernListBuilder::new(selection)?;
-        let before = split(selection)?.map(|(time, id)| ObjectUuid::parse_hyphenated(id).map(|id| (time, id)));
-        let before = before.transpose().map_err(|_| invalid_cursor())?;
+        let mut builder = ConcernListBuilder::new(selection)?;
+        let before = match split(selection)? {
+            Some((time, id)) => Some((time, ObjectUuid::parse_hyphenated(id).map_err(|_| invalid_cursor())?)),
+            None => None,
+        };
+
+        // Only the first page has the exploited vulnerabilities.
         if before.is_none() {
-            filler.page.exploited = self.exploited_since(account, selection.since)?;
+            builder.page.exploited = self.exploited_since(account, selection.since)?;
         }
-        let found = self.candidates(reader, account, selection.since, before.map_or(u64::MAX, |(time, _)| time))?;
-        let earlier = found.iter().rev().filter(|(key, _)| before.is_none_or(|before| **key < before));
-        for ((time, id), handle) in earlier.take_while(|_| !reader.is_cancelled()) {
-            if let Some(item) = self.item(reader, account, handle)?
-                && !filler.add(item, format!("{time}.{}", id.hyphenated()))
-            {
+
+        let until = before.map_or(u64::MAX, |(time, _)| time);
+        let candidates = self.candidates(reader, account, selection.since, until)?;
+        for (&(time, id), handle) in candidates.iter().rev() {
+            let was_on_earlier_page = before.is_some_and(|before| (time, id) >= before);
+            if was_on_earlier_page {
+                continue;
+            }
+            if reader.is_cancelled() {
+                break;
+            }
+
+            let Some(item) = self.item(reader, account, handle)? else { continue };
+            let has_room = builder.add(item, format!("{time}.{}", id.hyphenated()));
+            if !has_room {
                 break;
             }
         }
-        Ok(filler.page)
+        Ok(builder.page)
     }
 
     /// Lists objects in storage order, so that a program can poll with the last cursor for new ones.
@@ -115,15 +128,26 @@ impl ConcernService {
         account: &Account,
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
-        let marked = selection.cursor.as_deref().and_then(|cursor| cursor.split_once(EXPLOITED_MARK));
-        let known = marked.map(|(_, arrival)| arrival.parse::<u64>()).transpose().map_err(|_| invalid_cursor())?;
-        let cursor = marked.map(|(cursor, _)| cursor.to_owned()).or_else(|| selection.cursor.clone());
+        // The cursor is that of the objects, followed by the arrival of the last exploited entry that the client has.
+        let (cursor, known_arrival) = match selection.cursor.as_deref().and_then(|text| text.split_once(EXPLOITED_MARK))
+        {
+            Some((cursor, arrival)) => {
+                (Some(cursor.to_owned()), Some(arrival.parse::<u64>().map_err(|_| invalid_cursor())?))
+            }
+            None => (selection.cursor.clone(), None),
+        };
         let selection = ConcernSelection { cursor, ..selection.clone() };
+
         // A client that has no entry yet gets those that arrived since its last object.
-        let first = known.map_or(split(&selection)?.map_or(0, |(time, _)| time), |known| known.saturating_add(1));
-        let exploited = self.exploited_since(account, first.max(selection.since))?;
+        let first_arrival = match (known_arrival, split(&selection)?) {
+            (Some(arrival), _) => arrival.saturating_add(1),
+            (None, Some((object_time, _))) => object_time,
+            (None, None) => 0,
+        };
+        let exploited = self.exploited_since(account, first_arrival.max(selection.since))?;
+
         let mut page = self.oldest_objects(reader, account, &selection)?;
-        if let Some(last) = exploited.iter().map(|it| it.stored).max().or(known) {
+        if let Some(last) = exploited.iter().map(|concern| concern.stored).max().or(known_arrival) {
             page.cursor = format!("{}{EXPLOITED_MARK}{last}", page.cursor);
         }
         Ok(ConcernList { exploited, ..page })
@@ -141,10 +165,15 @@ impl ConcernService {
         since: u64,
         until: u64,
     ) -> Result<Candidates, StoreError> {
-        let Some(assets) = account.assets.as_deref().filter(|_| since <= until) else { return Ok(Candidates::new()) };
+        let Some(assets) = account.assets.as_deref() else { return Ok(Candidates::new()) };
+        if since > until {
+            return Ok(Candidates::new());
+        }
         candidates::of_assets(reader, assets, &*self.exploited_products()?, since..=until)
     }
 
+    /// Lists a page of the objects that concern an account, in the order of the change feed, after the selection's
+    /// cursor.
     fn oldest_objects(
         &self,
         reader: &Reader<'_>,
@@ -152,38 +181,50 @@ impl ConcernService {
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
         let access = &self.access;
-        let mut filler = ConcernListBuilder::new(selection)?;
+        let mut builder = ConcernListBuilder::new(selection)?;
         let (time, after) = match split(selection)? {
             Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor)?),
             None => (0, Cursor::START),
         };
+
+        // An object that follows the cursor in the feed can have a slightly earlier time of storage.
         let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
-        let mut waiting = self.candidates(reader, account, since, u64::MAX)?;
-        let mut position = Cursor::START;
+        let mut pending = self.candidates(reader, account, since, u64::MAX)?;
+
         // Only the change feed records the storage order. Read it near each candidate, and skip the stretches in between.
-        while let Some((first, _)) = waiting.keys().next().copied().filter(|_| !reader.is_cancelled()) {
-            position = access.cursor_at(UnixSeconds(first))?.max(position);
+        let mut position = Cursor::START;
+        while let Some(&(earliest, _)) = pending.keys().next() {
+            if reader.is_cancelled() {
+                break;
+            }
+            position = access.cursor_at(UnixSeconds(earliest))?.max(position);
             let page = access.feed(position, CHANGES).next_page()?;
-            let is_last = !page.more;
+            let is_last_page = !page.more;
             position = page.next;
+
             for (cursor, handle) in page.into_stored() {
                 let key = (handle.stored.0, handle.object.uuid);
-                if waiting.get(&key).is_none_or(|current| current.object != handle.object) {
+                let is_candidate = pending.get(&key).is_some_and(|candidate| candidate.object == handle.object);
+                if !is_candidate {
                     continue;
                 }
-                waiting.remove(&key);
-                if cursor > after
-                    && let Some(item) = self.item(reader, account, &handle)?
-                    && !filler.add(item, format!("{}.{}", key.0, access.encode_cursor(cursor)?))
-                {
-                    return Ok(filler.page);
+                pending.remove(&key);
+                if cursor <= after {
+                    continue;
+                }
+
+                let Some(item) = self.item(reader, account, &handle)? else { continue };
+                let has_room = builder.add(item, format!("{}.{}", handle.stored.0, access.encode_cursor(cursor)?));
+                if !has_room {
+                    return Ok(builder.page);
                 }
             }
-            if is_last {
+
+            if is_last_page {
                 break;
             }
         }
-        Ok(filler.page)
+        Ok(builder.page)
     }
 }
 

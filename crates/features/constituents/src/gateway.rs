@@ -147,14 +147,21 @@ async fn feed(
     options: Result<Query<FeedOptions>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let since = options.since.as_deref().map_or(Some(0), |text| Some(Period::parse(text, concerns.hub.now())?.start.0));
-    let since =
-        since.ok_or_else(|| HttpError::bad_request(format!("`since` is invalid: expected {}.", period::FORMS)))?;
+    let mut since = 0;
+    if let Some(text) = &options.since {
+        let Some(period) = Period::parse(text, concerns.hub.now()) else {
+            return Err(HttpError::bad_request(format!("`since` is invalid: expected {}.", period::FORMS)));
+        };
+        since = period.start.0;
+    }
     let selection = ConcernSelection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
+
+    // Pad the response time, which would otherwise reveal that hidden objects matched.
     let access = concerns.access.clone();
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
     let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
+
     let headers = [
         ("cache-control", "no-store".to_owned()),
         ("x-tlp", strictest(&found).label().to_owned()),
@@ -185,11 +192,13 @@ async fn page(
     let hub = concerns.hub.name();
     let organisation = caller.organisation.name.clone();
     let assets = caller.assets.iter().flat_map(|assets| assets.entries()).map(ToString::to_string).collect();
+
     let selection = ConcernSelection { since: 0, cursor, limit: PAGE_ITEMS };
     let access = concerns.access.clone();
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.newest(reader, &account, &selection)?);
     let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
+
     // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
     let tlp = strictest(&found).max(Tlp::Green).label();
     let page = ConstituentFeedPage { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
@@ -209,11 +218,11 @@ async fn style() -> Response {
 
 impl ConstituentFeedPage {
     /// Puts untrusted text on one line and escapes its control characters.
-    fn plain(text: impl ToString) -> String {
+    fn sanitise_text(text: impl ToString) -> String {
         clean(&text.to_string().replace(['\r', '\n', '\t'], " "))
     }
 
-    fn time(seconds: impl Borrow<u64>) -> String {
+    fn format_time(seconds: impl Borrow<u64>) -> String {
         cresset_hub::text::time(*seconds.borrow())
     }
 }

@@ -51,6 +51,13 @@ pub(crate) struct HostReport {
     pub(crate) value: Option<String>,
 }
 
+/// The unit with the attack of an IntelMQ event.
+struct AttackUnit {
+    event: PathStep,
+    index: usize,
+    report: HostReport,
+}
+
 impl Extract for HostsExtract {
     const KIND: ExtractKind = ExtractKind::Hosts;
     const REVISION: u8 = 1;
@@ -77,56 +84,51 @@ impl HostsExtract {
         rows
     }
 
-    /// Calls `emit` with each row, after the index of its unit and that of another unit which it draws on.
+    /// Extracts the hosts and vulnerabilities of each unit.
+    ///
+    /// `emit` gets the index of the unit, the index of another unit that the row draws on, and the row.
     fn each_row(formats: &Formats, view: &VerifiedView, mut emit: impl FnMut(usize, Option<usize>, HostRow)) {
         let schema = formats.schema(&view.share().media_type);
         let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
-        if let Some((number, _)) = container.filter(|(_, unit)| is_personal(unit)) {
-            emit(number, None, HostRow::Personal);
+        if let Some((index, unit)) = container
+            && is_personal(&unit)
+        {
+            emit(index, None, HostRow::Personal);
         }
+
         // Match victims by the same identifiers that `Reader` uses to show a unit to the asset's owner.
         let victims = VictimUnits::of(schema, view, |_, _, _| true);
         let mut victims = victims.units().peekable();
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
-        let mut attack = None::<(PathStep, usize, HostReport)>;
-        for (number, unit) in view.units().iter().enumerate() {
-            let identifiers = victims.next_if(|(at, _)| *at == number).map(|(_, identifiers)| identifiers);
+        let mut last_attack = None;
+
+        for (index, unit) in view.units().iter().enumerate() {
+            let identifiers = victims.next_if(|(at, _)| *at == index).map(|(_, identifiers)| identifiers);
+
             // What a victim suffers from is hidden from other organisations, whatever products they have.
             if identifiers.is_none() && !is_batch {
                 for cve in vulnerabilities(schema, &unit) {
-                    emit(number, None, HostRow::Vulnerability(cve, unit.marking.exercise));
+                    emit(index, None, HostRow::Vulnerability(cve, unit.marking.exercise));
                 }
             }
-            if identifiers.is_some_and(<[_]>::is_empty) || (identifiers.is_none() && unit.type_name == REFERENCE) {
-                continue;
-            }
-            let mut values = identifiers.map_or_else(|| Vec::from_iter(of_unit_in(schema, &unit)), <[_]>::to_vec);
-            if is_batch && identifiers.is_none() {
-                let system = event_text(&unit, "source.asn").and_then(|number| number.parse().ok());
-                values.extend(system.map(Observable::AutonomousSystem));
-            }
+
+            let values = match identifiers {
+                Some(identifiers) => identifiers.to_vec(),
+                None if unit.type_name == REFERENCE => continue,
+                None if is_batch => of_unit_in(schema, &unit).into_iter().chain(parse_source_asn(&unit)).collect(),
+                None => Vec::from_iter(of_unit_in(schema, &unit)),
+            };
             if values.is_empty() || schema.is_deleted(&unit) {
                 continue;
             }
+
             let mut report = HostReport::of(schema, &unit, identifiers.is_some());
-            let mut draws_on = None;
-            if let Some(event) = unit.attributes.first().and_then(|field| field.path.get(1)).filter(|_| is_batch) {
-                // One IntelMQ event is stored as several units, the attack first. Later ones inherit its kind and time.
-                match &attack {
-                    Some((same, first, own)) if same == event => {
-                        draws_on = Some(*first);
-                        (report.kind, report.time) = (own.kind.clone(), own.time.clone())
-                    }
-                    _ => report.describe_event(&unit),
-                }
-                if unit.uuid.is_some() && !report.is_victim {
-                    attack = Some((event.clone(), number, report.clone()));
-                }
-            }
+            let draws_on = if is_batch { report.complete_from_event(&unit, index, &mut last_attack) } else { None };
             let hosts = Vec::from_iter(values.iter().filter(|value| is_host(value)).map(Observable::to_string));
             if !hosts.is_empty() {
+                // The unit's value is worth storing only if it differs from a host.
                 report.value.take_if(|value| hosts.iter().all(|host| host.as_str() == value.as_str()));
-                emit(number, draws_on, HostRow::Hosts(report, hosts));
+                emit(index, draws_on, HostRow::Hosts(report, hosts));
             }
         }
     }
@@ -140,11 +142,39 @@ impl HostReport {
         Self { is_victim, is_exercise: unit.marking.exercise, value, kind: unit.type_name.clone(), time: None }
     }
 
+    /// Fills in the kind and time of the unit's IntelMQ event. Returns the index of another unit if they come from there.
+    ///
+    /// One event is stored as several units, the attack first. Later ones inherit its kind and time through `last_attack`.
+    fn complete_from_event(
+        &mut self,
+        unit: &Unit,
+        index: usize,
+        last_attack: &mut Option<AttackUnit>,
+    ) -> Option<usize> {
+        let event = unit.attributes.first()?.path.get(1)?;
+
+        let mut draws_on = None;
+        match last_attack.as_ref() {
+            Some(attack) if attack.event == *event => {
+                draws_on = Some(attack.index);
+                self.kind.clone_from(&attack.report.kind);
+                self.time.clone_from(&attack.report.time);
+            }
+            _ => self.describe_event(unit),
+        }
+
+        if unit.uuid.is_some() && !self.is_victim {
+            *last_attack = Some(AttackUnit { event: event.clone(), index, report: self.clone() });
+        }
+        draws_on
+    }
+
     fn describe_event(&mut self, unit: &Unit) {
         let mut kinds: Vec<String> = EVENT_KINDS.iter().filter_map(|key| event_text(unit, key)).collect();
         kinds.dedup();
         kinds.extend(event_text(unit, "source.port").map(|port| format!("port {port}")));
-        (self.kind, self.time) = (kinds.join(", "), event_text(unit, "time.source"));
+        self.kind = kinds.join(", ");
+        self.time = event_text(unit, "time.source");
     }
 }
 
@@ -153,6 +183,10 @@ fn vulnerabilities(schema: &dyn Schema, unit: &Unit) -> Vec<String> {
     let may_name_one = |field: &Attribute| ["CVE", "cve", "Cve"].iter().any(|start| field.value.contains(start));
     let named = if unit.attributes.iter().any(may_name_one) { topics(schema, unit) } else { Vec::new() };
     named.into_iter().filter(|topic| topic.kind == TopicKind::Vulnerability).map(|topic| topic.name).collect()
+}
+
+fn parse_source_asn(unit: &Unit) -> Option<Observable> {
+    event_text(unit, "source.asn")?.parse().ok().map(Observable::AutonomousSystem)
 }
 
 fn event_text(unit: &Unit, key: &str) -> Option<String> {

@@ -101,6 +101,7 @@ impl ConcernService {
         if reasons.is_empty() {
             return Ok(None);
         }
+
         let Some(object) = self.head(reader, handle)? else { return Ok(None) };
         let readable = match reader.principal().account == account.id {
             true => None,
@@ -119,7 +120,7 @@ impl ConcernService {
             title: reader.describe(handle, &grant)?.title.unwrap_or_default().to_owned(),
             format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
             tlp: grant.strictest_tlp().label().to_owned(),
-            from: self.hub.name_of(&handle.origin).filter(|_| !grant.is_anonymous()),
+            from: if grant.is_anonymous() { None } else { self.hub.name_of(&handle.origin) },
             stored: handle.stored.0,
         }))
     }
@@ -128,9 +129,9 @@ impl ConcernService {
 /// Copies `reasons` and sets each vulnerability's `exploited` flag from the catalogue.
 pub(crate) fn marked(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
     let mut reasons: Vec<AssetMatchReason> = reasons.iter().map(|reason| AssetMatchReason::clone(reason)).collect();
-    for one in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
-        let is_listed = CveId::read(&one.id).map(|cve| catalogue.lookup(&cve).known().is_some());
-        one.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.is_loaded());
+    for vulnerability in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
+        let is_listed = CveId::read(&vulnerability.id).map(|cve| catalogue.lookup(&cve).known().is_some());
+        vulnerability.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.is_loaded());
     }
     reasons
 }

@@ -34,31 +34,36 @@ enum AssetIndexKey {
 }
 
 impl AssetMatcher {
+    /// Indexes the assets of all enabled accounts.
     pub(crate) fn new(accounts: &AccountIndex) -> Self {
         let mut matcher = Self::default();
+
         // Sorted, so that the versions of one name are compared in a row.
         let mut products = BTreeMap::<&str, Vec<AccountId>>::new();
         for account in accounts.all().filter(|account| account.is_enabled()) {
-            for asset in account.assets.iter().flat_map(|assets| assets.entries()) {
+            let Some(assets) = &account.assets else { continue };
+            for asset in assets.entries() {
                 if let Asset::Product(text) = asset {
                     products.entry(text.as_str()).or_default().push(account.id);
                 }
-            }
-            for entry in account.assets.iter().flat_map(|assets| assets.entries()).flat_map(entries) {
-                if let AssetIndexKey::Network(_, mask) = entry {
-                    matcher.masks.insert(mask);
+                for key in entries(asset) {
+                    if let AssetIndexKey::Network(_, mask) = key {
+                        matcher.masks.insert(mask);
+                    }
+                    matcher.accounts.entry(key).or_default().push(account.id);
                 }
-                matcher.accounts.entry(entry).or_default().push(account.id);
             }
         }
+
+        // Each distinct product is indexed once, however many accounts have registered it.
         for (text, accounts) in products {
             let Some(product) = RegisteredProduct::read(text) else { continue };
-            let at = matcher.products.len();
+            let position = matcher.products.len();
             for key in product.keys().into_iter().chain(product.numbers()) {
-                matcher.by_key.entry(key).or_default().push(at);
+                matcher.by_key.entry(key).or_default().push(position);
             }
             for key in product.leading_keys() {
-                matcher.by_leading_key.entry(key).or_default().push(at);
+                matcher.by_leading_key.entry(key).or_default().push(position);
             }
             matcher.products.push((text.to_owned(), accounts));
         }
@@ -96,9 +101,9 @@ impl AssetMatcher {
             let candidates = advisory.keys().filter_map(|key| self.by_key.get(key));
             found.extend(self.accounts_with(candidates, |text, product| is_match(advisory, text, product)));
         }
-        let lent = subjects.vulnerabilities.keys().filter_map(|cve| exploited.product_of(cve));
+        let reported = subjects.vulnerabilities.keys().filter_map(|cve| exploited.product_of(cve));
         let mut seen = HashSet::new();
-        for listed in lent.filter(|listed| seen.insert(listed.label.as_str())) {
+        for listed in reported.filter(|listed| seen.insert(listed.label.as_str())) {
             found.extend(self.by_exploited(listed, exploited));
         }
         found
@@ -116,7 +121,8 @@ impl AssetMatcher {
         is_match: impl Fn(&str, &RegisteredProduct) -> bool,
     ) -> Vec<AccountId> {
         let products = BTreeSet::from_iter(candidates.flatten()).into_iter().filter_map(|at| self.products.get(*at));
-        let found = products.filter(|(text, _)| RegisteredProduct::read(text).is_some_and(|it| is_match(text, &it)));
+        let found =
+            products.filter(|(text, _)| RegisteredProduct::read(text).is_some_and(|product| is_match(text, &product)));
         found.flat_map(|(_, accounts)| accounts).copied().collect()
     }
 

@@ -10,7 +10,7 @@ use cresset_provenance::StoreError;
 use crate::exploited::{ExploitedConcern, ExploitedEntry};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus};
 use crate::service::ConcernService;
-use crate::views::ObjectViewCache;
+use crate::views::{ObjectViewCache, Reasons};
 
 /// An entry that was listed longer ago is no news, even if this hub has only just loaded it.
 const NEWS_DAYS: u64 = 30;
@@ -64,31 +64,44 @@ impl ConcernService {
             return Ok(Vec::new());
         }
         let Some(current) = reader.current(&handle.object.uuid)? else { return Ok(Vec::new()) };
+
         let products = self.exploited_products()?;
-        let mut views = ObjectViewCache::new(&self.access, &products, handle, current.object == handle.object);
+        let is_current = current.object == handle.object;
+        let mut views = ObjectViewCache::new(&self.access, &products, handle, is_current);
         let candidates = match only {
-            Some(account) => [account].into(),
-            None => {
-                let subjects = views.subjects(reader.principal(), reader.output())?;
-                subjects.map(|subjects| matcher.candidates(&subjects, &products)).unwrap_or_default()
-            }
+            Some(account) => BTreeSet::from([account]),
+            None => match views.subjects(reader.principal(), reader.output())? {
+                Some(subjects) => matcher.candidates(&subjects, &products),
+                None => BTreeSet::new(),
+            },
         };
-        let versions = if candidates.is_empty() { Vec::new() } else { reader.versions(&handle.object.uuid)? };
-        let previous = versions.iter().rfind(|it| it.object.version < handle.object.version && !it.is_withdrawn);
-        let mut before = previous.map(|it| ObjectViewCache::new(&self.access, &products, it, false));
-        let mut told = Vec::new();
+        if candidates.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let versions = reader.versions(&handle.object.uuid)?;
+        let previous =
+            versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
+        let mut previous_views =
+            previous.map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));
+
+        // Compare both versions as each account sees them, so that a hidden change notifies nobody.
+        let mut recipients = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
             let reasons = views.own_reasons(account)?;
-            let known = match before.as_mut().filter(|_| !reasons.is_empty()) {
-                Some(before) => before.own_reasons(account)?,
+            if reasons.is_empty() {
+                continue;
+            }
+
+            let previous_reasons = match &mut previous_views {
+                Some(previous_views) => previous_views.own_reasons(account)?,
                 None => Vec::new(),
             };
-            let known: HashSet<ReasonFact<'_>> = known.iter().flat_map(|reason| facts(reason)).collect();
-            if reasons.iter().flat_map(|reason| facts(reason)).any(|fact| !known.contains(&fact)) {
-                told.push(account.id);
+            if has_new_fact(&reasons, &previous_reasons) {
+                recipients.push(account.id);
             }
         }
-        Ok(told)
+        Ok(recipients)
     }
 }
 
@@ -98,6 +111,11 @@ enum ReasonFact<'r> {
     Value(AssetMatchStatus, &'r str),
     Vulnerability(AssetMatchStatus, &'r str, &'r str),
     Fix(&'r str, &'r AdvisoryFix),
+}
+
+fn has_new_fact(reasons: &Reasons, previous: &Reasons) -> bool {
+    let known: HashSet<ReasonFact<'_>> = previous.iter().flat_map(|reason| facts(reason)).collect();
+    reasons.iter().flat_map(|reason| facts(reason)).any(|fact| !known.contains(&fact))
 }
 
 fn facts(reason: &AssetMatchReason) -> impl Iterator<Item = ReasonFact<'_>> {

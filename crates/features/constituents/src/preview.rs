@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::{self, Display, Formatter};
+use std::ops::ControlFlow;
 
 use cresset_api::output::counted;
 use cresset_hub::access::{Reader, SearchTerm};
@@ -69,11 +70,12 @@ impl Display for ProductPreview {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.is_unknown() {
             f.write_str("Matches nothing yet.")?;
-            return match self.suggestions.is_empty() {
-                true => Ok(()),
-                false => write!(f, " Near names: {}.", self.suggestions.join("; ")),
-            };
+            if !self.suggestions.is_empty() {
+                write!(f, " Near names: {}.", self.suggestions.join("; "))?;
+            }
+            return Ok(());
         }
+
         let advisories = |count: usize| format!("{count} advisor{}", if count == 1 { "y" } else { "ies" });
         write!(f, "Matches {}{}", if self.more { "at least " } else { "" }, advisories(self.advisories))?;
         if self.advisories > 0 {
@@ -85,6 +87,7 @@ impl Display for ProductPreview {
         if !self.names.is_empty() {
             write!(f, ", under names such as {}", self.names.join("; "))?;
         }
+
         match self.unaffected {
             0 => f.write_str("."),
             count => write!(f, ". It is named but not affected in {}.", advisories(count)),
@@ -112,6 +115,7 @@ impl ConcernService {
         Ok(previews)
     }
 
+    /// Counts the advisories and the exploited vulnerabilities that match `product` into its `preview`.
     fn count(
         &self,
         reader: &Reader<'_>,
@@ -119,14 +123,17 @@ impl ConcernService {
         product: &RegisteredProduct,
         preview: &mut ProductPreview,
     ) -> Result<(), StoreError> {
-        self.each_advisory(reader, exploited, product_terms(std::slice::from_ref(product)), |advisory| {
+        let terms = product_terms(std::slice::from_ref(product));
+        self.each_advisory(reader, exploited, terms, |advisory| {
             if !advisory.names(product) {
-                return true;
+                return ControlFlow::Continue(());
             }
             preview.more = preview.advisories + preview.unaffected == ADVISORIES_MAX;
             if preview.more {
-                return false;
+                return ControlFlow::Break(());
             }
+
+            // The first reason is the most severe.
             match advisory.reasons(&preview.product, product).first() {
                 Some(reason) => {
                     preview.advisories += 1;
@@ -135,8 +142,9 @@ impl ConcernService {
                 }
                 None => preview.unaffected += 1,
             }
-            true
+            ControlFlow::Continue(())
         })?;
+
         for listed in exploited.matching(product) {
             preview.exploited += listed.entries.len();
             preview.add_name(&listed.label);
@@ -144,7 +152,8 @@ impl ConcernService {
         Ok(())
     }
 
-    /// The listed names that have most of the product's runs of three letters, and at least half.
+    /// Suggests names like the product's, from the lists of exploited vulnerabilities and from the visible
+    /// advisories.
     fn near_names(
         &self,
         reader: &Reader<'_>,
@@ -152,49 +161,67 @@ impl ConcernService {
         product: &RegisteredProduct,
     ) -> Result<Vec<String>, StoreError> {
         let mut names = BTreeSet::from_iter(exploited.all().iter().map(|listed| listed.label.clone()));
+
+        // A misspelt word often begins correctly, so gather the advisories that have a word with the same
+        // beginning.
         for word in product.words().filter(|word| word.len() > 1).take(NEAR_WORDS_MAX) {
+            let Some(mut phrase) = Phrase::of(word) else { continue };
+            if word.chars().count() >= NEAR_PREFIX_CHARS {
+                phrase = phrase.to_prefix(NEAR_PREFIX_CHARS);
+            }
+
             let start = beginning(word, NEAR_PREFIX_CHARS);
-            let is_long = word.chars().count() >= NEAR_PREFIX_CHARS;
-            let phrase = Phrase::of(word).map(|it| if is_long { it.to_prefix(NEAR_PREFIX_CHARS) } else { it });
             let mut seen = 0;
-            self.each_advisory(reader, exploited, Vec::from_iter(phrase.map(SearchTerm::Words)), |advisory| {
+            self.each_advisory(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
                 // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
                 if advisory.keys().any(|key| key.starts_with(start)) {
                     names.extend(advisory.labels().map(str::to_owned));
                     seen += 1;
                 }
-                seen < NEAR_ADVISORIES_MAX
+                if seen < NEAR_ADVISORIES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
         }
-        let written: String = product.words().collect();
-        let ours: HashSet<&[u8]> = written.as_bytes().windows(3).collect();
-        let rank = |name: String| {
-            let letters = compact(&name);
-            let shared =
-                HashSet::<&[u8]>::from_iter(letters.as_bytes().windows(3).filter(|run| ours.contains(run))).len();
-            (shared > 0 && shared * 2 >= ours.len()).then_some((Reverse(shared), letters.len(), name))
-        };
-        let ranked = BTreeSet::from_iter(names.into_iter().filter_map(rank));
-        let best = ranked.first().map_or(0, |(Reverse(shared), ..)| *shared);
-        let near = ranked.into_iter().take_while(|(Reverse(shared), ..)| shared * 5 >= best * 4);
-        Ok(near.take(NAMES_MAX).map(|(.., name)| name).collect())
+
+        Ok(select_most_similar(product, names))
     }
 
-    /// Visits the visible advisories that may have one of the terms, newest first, while `visit` returns `true`.
+    /// Visits the visible advisories that may have one of the terms, newest first, until `visit` breaks.
     fn each_advisory(
         &self,
         reader: &Reader<'_>,
         exploited: &ExploitedProducts,
         terms: Vec<SearchTerm>,
-        mut visit: impl FnMut(&Advisory) -> bool,
+        mut visit: impl FnMut(&Advisory) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         for handle in advisories(reader, terms)?.values().rev().take_while(|_| !reader.is_cancelled()) {
             let mut views = ObjectViewCache::new(&self.access, exploited, handle, true);
-            let subjects = views.subjects(reader.principal(), reader.output())?;
-            if subjects.is_some_and(|subjects| subjects.advisory.as_ref().is_some_and(|advisory| !visit(advisory))) {
+            let Some(subjects) = views.subjects(reader.principal(), reader.output())? else { continue };
+            let Some(advisory) = &subjects.advisory else { continue };
+            if visit(advisory).is_break() {
                 break;
             }
         }
         Ok(())
     }
+}
+
+/// Selects the names that have the most of the product's trigrams, and at least half of them.
+fn select_most_similar(product: &RegisteredProduct, names: BTreeSet<String>) -> Vec<String> {
+    let registered: String = product.words().collect();
+    let trigrams: HashSet<&[u8]> = registered.as_bytes().windows(3).collect();
+
+    let mut ranked = BTreeSet::new();
+    for name in names {
+        let letters = compact(&name);
+        let shared =
+            HashSet::<&[u8]>::from_iter(letters.as_bytes().windows(3).filter(|run| trigrams.contains(run))).len();
+        if shared > 0 && shared * 2 >= trigrams.len() {
+            ranked.insert((Reverse(shared), letters.len(), name));
+        }
+    }
+
+    // Keep those that reach four fifths of the best.
+    let best = ranked.first().map_or(0, |(Reverse(shared), ..)| *shared);
+    let near = ranked.into_iter().take_while(|(Reverse(shared), ..)| shared * 5 >= best * 4);
+    near.take(NAMES_MAX).map(|(.., name)| name).collect()
 }

@@ -101,14 +101,15 @@ impl AssetMatchReason {
 
     /// Lists the ids of all vulnerabilities.
     pub fn vulnerability_ids(&self) -> String {
-        Vec::from_iter(self.vulnerabilities.iter().map(|one| one.id.as_str())).join(", ")
+        Vec::from_iter(self.vulnerabilities.iter().map(|vulnerability| vulnerability.id.as_str())).join(", ")
     }
 
     /// Lists the first few vulnerabilities, exploited ones first. Empty if there are none.
     pub fn vulnerabilities_text(&self) -> String {
         let mut all = Vec::from_iter(&self.vulnerabilities);
-        all.sort_by_key(|one| !one.is_exploited());
-        let name = |one: &&Vulnerability| format!("{}{}", one.id, if one.is_exploited() { " (exploited)" } else { "" });
+        all.sort_by_key(|entry| !entry.is_exploited());
+        let name =
+            |entry: &&Vulnerability| format!("{}{}", entry.id, if entry.is_exploited() { " (exploited)" } else { "" });
         let named = all.iter().take(NAMED_MAX).map(name).collect::<Vec<_>>().join(", ");
         match all.len().saturating_sub(NAMED_MAX) {
             0 => named,
@@ -119,7 +120,7 @@ impl AssetMatchReason {
 
 impl Display for AssetMatchReason {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let says = match self.status {
+        let status = match self.status {
             AssetMatchStatus::Victim => "is reported as a victim",
             AssetMatchStatus::Listed => "is listed as an indicator",
             AssetMatchStatus::Affected => "is affected",
@@ -127,7 +128,7 @@ impl Display for AssetMatchReason {
             AssetMatchStatus::Uncertain => "may be affected",
         };
         let exercise = if self.exercise { "EXERCISE: " } else { "" };
-        write!(f, "{exercise}{} {says}", self.value)?;
+        write!(f, "{exercise}{} {status}", self.value)?;
         let vulnerabilities = self.vulnerabilities_text();
         let facts = [vulnerabilities.as_str(), self.detail.as_str(), self.time.as_deref().unwrap_or_default()];
         let facts: Vec<&str> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();

@@ -67,20 +67,20 @@ impl ConcernService {
     /// Returns the products of the exploited vulnerabilities, which are read again whenever a list has changed.
     pub(crate) fn exploited_products(&self) -> Result<Arc<ExploitedProducts>, StoreError> {
         let catalogue = self.exploited.catalogue()?;
-        let mut known = self.products.lock();
-        if !known.0.ptr_eq(&Arc::downgrade(&catalogue)) {
-            *known = (Arc::downgrade(&catalogue), Arc::new(ExploitedProducts::new(&catalogue)));
+        let mut cache = self.products.lock();
+        if !cache.0.ptr_eq(&Arc::downgrade(&catalogue)) {
+            *cache = (Arc::downgrade(&catalogue), Arc::new(ExploitedProducts::new(&catalogue)));
         }
-        Ok(known.1.clone())
+        Ok(cache.1.clone())
     }
 
     /// Returns the current accounts and their matcher, which is rebuilt whenever the accounts have changed.
     pub(crate) fn matcher(&self) -> (Arc<AccountIndex>, Arc<AssetMatcher>) {
-        let mut known = self.matcher.lock();
+        let mut cache = self.matcher.lock();
         let accounts = self.accounts.snapshot();
-        if !known.0.ptr_eq(&Arc::downgrade(&accounts)) {
-            *known = (Arc::downgrade(&accounts), Arc::new(AssetMatcher::new(&accounts)));
+        if !cache.0.ptr_eq(&Arc::downgrade(&accounts)) {
+            *cache = (Arc::downgrade(&accounts), Arc::new(AssetMatcher::new(&accounts)));
         }
-        (accounts, known.1.clone())
+        (accounts, cache.1.clone())
     }
 }

@@ -88,29 +88,34 @@ impl Memo for ObjectAssetIndex {
 }
 
 impl ObjectAssetIndex {
+    /// Indexes the hosts and vulnerabilities that were extracted from an object.
     pub(crate) fn of_hosts(rows: Vec<HostRow>) -> Self {
         let mut index = Self::default();
         for row in rows {
-            let (report, hosts) = match row {
-                HostRow::Hosts(report, hosts) => (report, hosts),
-                HostRow::Personal => {
-                    index.is_personal = true;
-                    continue;
-                }
+            match row {
+                HostRow::Hosts(report, hosts) => index.add_hosts(report, &hosts),
+                HostRow::Personal => index.is_personal = true,
                 HostRow::Vulnerability(cve, is_exercise) => {
                     index.bytes += HOST_BYTES;
                     *index.vulnerabilities.entry(cve).or_insert(true) &= is_exercise;
-                    continue;
                 }
-            };
-            let at = index.reports.len();
-            let host = |value: Observable| Some(IndexedHost { key: HostSortKey::of(&value)?, value, report: at });
-            index.hosts.extend(hosts.iter().map(String::as_str).map(Observable::read).filter_map(host));
-            index.bytes += report.value.as_ref().map_or(0, String::len) + report.kind.len() + hosts.len() * HOST_BYTES;
-            index.reports.push(report);
+            }
         }
+
         index.hosts.sort_by(|one, other| one.key.cmp(&other.key));
         index
+    }
+
+    fn add_hosts(&mut self, report: HostReport, hosts: &[String]) {
+        for host in hosts {
+            let value = Observable::read(host);
+            if let Some(key) = HostSortKey::of(&value) {
+                self.hosts.push(IndexedHost { key, value, report: self.reports.len() });
+            }
+        }
+
+        self.bytes += report.value.as_ref().map_or(0, String::len) + report.kind.len() + hosts.len() * HOST_BYTES;
+        self.reports.push(report);
     }
 
     pub(crate) fn of_advisory(formats: &Formats, view: &VerifiedView) -> Self {
@@ -135,19 +140,23 @@ impl ObjectAssetIndex {
 
     /// Returns one match for each unit (such as an attribute) that names a host within `assets`, in the object's order.
     pub(crate) fn hosts_inside(&self, assets: &Assets) -> Vec<AssetMatchReason> {
-        let mut found = BTreeMap::new();
+        let mut match_by_report = BTreeMap::new();
         for asset in assets.entries() {
+            // The hosts are sorted, so those within one asset are adjacent.
             let Some((first, last)) = HostSortKey::range(asset) else { continue };
             let start = self.hosts.partition_point(|host| host.key < first);
             let hosts = self.hosts.get(start..).unwrap_or_default().iter().take_while(|host| host.key <= last);
+
             // Use the same check as `Reader` does for victims. A network may start inside an asset and end outside it.
             for host in hosts.filter(|host| assets.covers(&host.value)) {
-                found.entry(host.report).or_insert((asset, host));
+                match_by_report.entry(host.report).or_insert((asset, host));
             }
         }
-        let reason = |(asset, host): (&Asset, &IndexedHost)| {
-            let report = self.reports.get(host.report)?;
-            Some(AssetMatchReason {
+
+        let mut reasons = Vec::new();
+        for (asset, host) in match_by_report.into_values() {
+            let Some(report) = self.reports.get(host.report) else { continue };
+            reasons.push(AssetMatchReason {
                 asset: asset.to_string(),
                 status: if report.is_victim { AssetMatchStatus::Victim } else { AssetMatchStatus::Listed },
                 value: report.value.clone().unwrap_or_else(|| host.value.to_string()),
@@ -156,8 +165,8 @@ impl ObjectAssetIndex {
                 exercise: report.is_exercise,
                 vulnerabilities: Vec::new(),
                 fixes: Vec::new(),
-            })
-        };
-        found.into_values().filter_map(reason).collect()
+            });
+        }
+        reasons
     }
 }

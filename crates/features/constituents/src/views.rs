@@ -59,40 +59,38 @@ impl<'a> ObjectViewCache<'a> {
         }
     }
 
-    /// Returns the hosts and products that policy shows to `who`, before asset filtering.
+    /// Returns the hosts and products that policy shows to `principal`, before asset filtering.
     pub(crate) fn subjects(
         &mut self,
-        who: &Principal,
+        principal: &Principal,
         output: OutputTarget,
     ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
-        Ok(self.open(who, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+        Ok(self.open(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
     }
 
-    /// Matches `assets` against the view that policy shows to `who`.
+    /// Matches `assets` against the view that policy shows to `principal`.
     pub(crate) fn reasons(
         &mut self,
-        who: &Principal,
+        principal: &Principal,
         output: OutputTarget,
         assets: &Assets,
     ) -> Result<Reasons, StoreError> {
-        let opened = self.open(who, output)?.and_then(|digest| Some((digest, self.subjects.get(&digest)?)));
-        let Some((digest, subjects)) = opened else { return Ok(Vec::new()) };
-        let exploited = self.exploited;
+        let Some(digest) = self.open(principal, output)? else { return Ok(Vec::new()) };
+        let Some(subjects) = self.subjects.get(&digest) else { return Ok(Vec::new()) };
+
         let mut reasons: Reasons = subjects.hosts_inside(assets).into_iter().map(Arc::new).collect();
         if subjects.advisory.is_none() && subjects.vulnerabilities.is_empty() {
             return Ok(reasons);
         }
+
+        // Many accounts register the same product, so its matches are cached for each view.
         for asset in assets.entries() {
             let Asset::Product(text) = asset else { continue };
-            let judge = || {
-                let found = match &subjects.advisory {
-                    Some(advisory) => RegisteredProduct::read(text).map(|it| advisory.reasons(text, &it)),
-                    None => Some(exploited.lent(text, &subjects.vulnerabilities)),
-                };
-                found.into_iter().flatten().map(Arc::new).collect()
-            };
-            reasons.extend(self.products.entry((digest, text.clone())).or_insert_with(judge).iter().cloned());
+            let cached = self.products.entry((digest, text.clone()));
+            let matches = cached.or_insert_with(|| match_product(subjects, self.exploited, text));
+            reasons.extend(matches.iter().cloned());
         }
+
         // Hosts keep the object's order, and precede products.
         reasons.sort_by_key(|reason| reason.status.max(AssetMatchStatus::Listed));
         Ok(reasons)
@@ -101,11 +99,14 @@ impl<'a> ObjectViewCache<'a> {
     /// Returns the matches that the account may read itself. Filtering by assets never hides a unit about the account's own hosts,
     /// but can hide a whole object of telemetry or victim data. Only such objects are checked again with the account's `Reader`.
     pub(crate) fn own_reasons(&mut self, account: &Account) -> Result<Reasons, StoreError> {
-        let (Some(assets), principal) = (account.assets.as_deref(), account.principal()) else { return Ok(Vec::new()) };
+        let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
+        let principal = account.principal();
         let mut reasons = self.reasons(&principal, OUTPUT, assets)?;
         if !reasons.is_empty() && self.subjects(&principal, OUTPUT)?.is_some_and(|subjects| subjects.is_personal) {
             let grant = self.grant(&self.reader(principal, OUTPUT))?;
-            reasons.retain(|_| grant.is_some());
+            if grant.is_none() {
+                reasons.clear();
+            }
         }
         Ok(reasons)
     }
@@ -118,17 +119,21 @@ impl<'a> ObjectViewCache<'a> {
         self.access.reader(principal, output, Arc::downgrade(&self.alive))
     }
 
-    /// Loads the view for `who`, and returns its key in `self.subjects`, or `None` if nothing is visible.
-    fn open(&mut self, who: &Principal, output: OutputTarget) -> Result<Option<u64>, StoreError> {
-        let client = (who.client.clone(), output);
+    /// Loads the view for `principal`, and returns its key in `self.subjects`, or `None` if nothing is visible.
+    fn open(&mut self, principal: &Principal, output: OutputTarget) -> Result<Option<u64>, StoreError> {
+        let client = (principal.client.clone(), output);
         if let Some(known) = self.by_client.get(&client) {
             return Ok(*known);
         }
-        let reader = self.reader(who.clone(), output).ignoring_assets();
-        let is_matched = self.handle.media_type().is_some_and(|it| it == CSAF_MEDIA_TYPE || HostsExtract::covers(it));
+
+        let reader = self.reader(principal.clone(), output).ignoring_assets();
+        let is_matched =
+            self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers(format));
         let grant = if is_matched { self.grant(&reader)? } else { None };
         let digest = grant.as_ref().map(ReadGrant::digest);
-        if let Some((grant, digest)) = grant.zip(digest).filter(|(_, digest)| !self.subjects.contains_key(digest)) {
+        if let (Some(grant), Some(digest)) = (grant, digest)
+            && !self.subjects.contains_key(&digest)
+        {
             let subjects = self.index(&reader, &grant)?;
             self.subjects.insert(digest, subjects.unwrap_or_default());
         }
@@ -142,15 +147,30 @@ impl<'a> ObjectViewCache<'a> {
         }
         // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
         let read = if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
-            let shown = reader.open_uncached(self.handle)?;
-            shown.map(|it| (ObjectAssetIndex::of_advisory(self.access.formats(), it.view()), it.grant().digest()))
+            let opened = reader.open_uncached(self.handle)?;
+            opened.map(|content| {
+                (ObjectAssetIndex::of_advisory(self.access.formats(), content.view()), content.grant().digest())
+            })
         } else {
             let found = reader.extract::<HostsExtract>(self.handle)?;
-            found.map(|it| (ObjectAssetIndex::of_hosts(it.rows), it.grant.digest()))
+            found.map(|content| (ObjectAssetIndex::of_hosts(content.rows), content.grant.digest()))
         };
+
         let Some((mut index, digest)) = read else { return Ok(None) };
         index.is_personal |= grant.kind() == ObjectKind::Telemetry;
         let is_cached = self.is_current && digest == grant.digest();
         Ok(Some(if is_cached { reader.memoise(grant, || index) } else { Arc::new(index) }))
     }
+}
+
+/// Matches the registered product `asset` against an advisory, or else against the exploited vulnerabilities in a report.
+fn match_product(subjects: &ObjectAssetIndex, exploited: &ExploitedProducts, asset: &str) -> Reasons {
+    let reasons = match &subjects.advisory {
+        Some(advisory) => {
+            let Some(product) = RegisteredProduct::read(asset) else { return Vec::new() };
+            advisory.reasons(asset, &product)
+        }
+        None => exploited.lent(asset, &subjects.vulnerabilities),
+    };
+    reasons.into_iter().map(Arc::new).collect()
 }

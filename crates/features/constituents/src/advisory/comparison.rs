@@ -31,15 +31,19 @@ pub(super) fn match_name(product: &RegisteredProduct, listed: &ListedProduct) ->
     if product.has_number(&listed.numbers, &listed.names) {
         return Some(NameMatch { fit: NameFit::OrderNumber, bare_version: None, is_unsplit: false });
     }
+
     // If both sides have a package URL, compare only those: an npm and a PyPI package of the same name are different products.
     let by_package = product.is_package() && listed.names.iter().any(ListedName::is_package);
     let names = listed.names.iter().filter(|name| name.is_package() || !by_package);
     let best = names.filter_map(|name| product.fit(name, listed.series.is_some())).max_by_key(|(fit, _)| *fit);
+
+    // The version in the listed name may be a part of that name. That reading counts only if it fits better.
     let unsplit = listed.unsplit.as_ref().filter(|(_, first_word)| product.words().any(|word| word == first_word));
     let unsplit = unsplit.and_then(|(name, _)| product.fit(name, false));
     let unsplit = unsplit.filter(|(fit, _)| Some(*fit) > best.map(|(fit, _)| fit));
+
     let (fit, version) = unsplit.or(best)?;
-    let bare_version = version.filter(|_| product.version().is_none()).map(str::to_owned);
+    let bare_version = if product.version().is_none() { version.map(str::to_owned) } else { None };
     Some(NameMatch { fit, bare_version, is_unsplit: unsplit.is_some() })
 }
 
@@ -54,7 +58,7 @@ pub(super) fn compare<'a>(
     name: &NameMatch,
 ) -> ProductComparison<'a> {
     let version = product.version().or(name.bare_version.as_deref());
-    let series = listed.series.as_ref().filter(|_| !name.is_unsplit);
+    let series = if name.is_unsplit { None } else { listed.series.as_ref() };
     let all = ProductVersionSet::ALL;
     let versions = listed.versions.as_ref().unwrap_or(&all);
     ProductComparison {
@@ -64,7 +68,7 @@ pub(super) fn compare<'a>(
         is_bounded: *versions != all || series.is_some(),
         is_inside: version.map_or(Some(true), |version| contains(series, versions, version)),
         is_older: version.and_then(|version| versions.follow(version)),
-        nearness: version.and_then(|version| versions.nearness(version)).filter(|_| series.is_none()),
+        nearness: if series.is_none() { version.and_then(|version| versions.nearness(version)) } else { None },
     }
 }
 

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use self::comparison::{NameMatch, ProductComparison, compare, is_listed_model, match_name};
-use self::tree::{AdvisoryProductTree, ComponentRelation, ListedProduct, list, text};
-use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, contradiction, verdict};
+use self::tree::{AdvisoryProductTree, ListedProduct, list, text};
+use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, most_severe_verdict};
 use crate::product::{NameFit, RegisteredProduct, keys_of};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 
@@ -50,45 +50,71 @@ struct Remediation {
     groups: Vec<usize>,
 }
 
+/// The position of each product group, by its CSAF id.
+type GroupPositions<'d> = HashMap<Option<&'d str>, usize>;
+
+impl AdvisoryVulnerability {
+    fn from_csaf(vulnerability: &Value, tree: &AdvisoryProductTree, groups: &GroupPositions<'_>) -> Self {
+        let product_status = vulnerability.get("product_status").unwrap_or(&Value::Null);
+        let mut statuses = Vec::new();
+        for (key, status) in STATUSES {
+            for product in tree.find_positions(product_status, key) {
+                statuses.push((product, status));
+            }
+        }
+
+        let vendor_id = list(vulnerability, "ids").find_map(|id| text(id, "text"));
+        let id = text(vulnerability, "cve").or(vendor_id).or(text(vulnerability, "title")).map(str::to_owned);
+        let remediations = list(vulnerability, "remediations").map(|entry| Remediation::from_csaf(entry, tree, groups));
+        Self { id, statuses, remediations: remediations.collect() }
+    }
+}
+
+impl Remediation {
+    fn from_csaf(remediation: &Value, tree: &AdvisoryProductTree, groups: &GroupPositions<'_>) -> Self {
+        Self {
+            fix: AdvisoryFix {
+                category: text(remediation, "category").unwrap_or_default().to_owned(),
+                details: text(remediation, "details").unwrap_or_default().to_owned(),
+                url: text(remediation, "url").map(str::to_owned),
+            },
+            products: tree.find_positions(remediation, "product_ids"),
+            groups: list(remediation, "group_ids").filter_map(|id| groups.get(&id.as_str()).copied()).collect(),
+        }
+    }
+}
+
 impl Advisory {
+    /// Reads the products, product groups and vulnerabilities of a CSAF document. Malformed parts are ignored.
     pub(crate) fn read(document: &Value, is_exercise: bool) -> Self {
         let products = document.get("product_tree").unwrap_or(&Value::Null);
         let mut tree = AdvisoryProductTree::read(products);
         let title = document.get("document").and_then(|head| ListedProduct::of_title(text(head, "title")?, products));
-        tree.keys.extend(title.iter().flat_map(|title| keys_of(&title.label)));
-        let positions =
-            |parent: &Value, key: &str| Vec::from_iter(list(parent, key).filter_map(|id| tree.position(id)));
-        let groups =
-            list(products, "product_groups").map(|it| HashSet::from_iter(positions(it, "product_ids"))).collect();
-        let group_ids: HashMap<_, usize> =
-            list(products, "product_groups").map(|it| text(it, "group_id")).zip(0..).collect();
-        let remediation = |stated: &Value| Remediation {
-            fix: AdvisoryFix {
-                category: text(stated, "category").unwrap_or_default().to_owned(),
-                details: text(stated, "details").unwrap_or_default().to_owned(),
-                url: text(stated, "url").map(str::to_owned),
-            },
-            products: positions(stated, "product_ids"),
-            groups: list(stated, "group_ids").filter_map(|id| group_ids.get(&id.as_str()).copied()).collect(),
-        };
-        let finding = |stated: &Value| {
-            let status = stated.get("product_status").unwrap_or(&Value::Null);
-            let mut statuses = Vec::new();
-            for (key, says) in STATUSES {
-                statuses.extend(positions(status, key).into_iter().map(|at| (at, says)));
+        if let Some(title) = &title {
+            tree.keys.extend(keys_of(&title.label));
+        }
+
+        let mut groups = Vec::new();
+        let mut group_positions = GroupPositions::new();
+        for group in list(products, "product_groups") {
+            group_positions.insert(text(group, "group_id"), groups.len());
+            groups.push(HashSet::from_iter(tree.find_positions(group, "product_ids")));
+        }
+
+        let mut findings = Vec::new();
+        let mut products_with_status = Vec::new();
+        for vulnerability in list(document, "vulnerabilities") {
+            let finding = AdvisoryVulnerability::from_csaf(vulnerability, &tree, &group_positions);
+            products_with_status.extend(finding.statuses.iter().map(|(product, _)| *product));
+            if let Some(product_status) = vulnerability.get("product_status") {
+                products_with_status.extend(tree.find_positions(product_status, "recommended"));
             }
-            let own_id = list(stated, "ids").find_map(|id| text(id, "text"));
-            let id = text(stated, "cve").or(own_id).or(text(stated, "title")).map(str::to_owned);
-            let remediations = list(stated, "remediations").map(remediation).collect();
-            AdvisoryVulnerability { id, statuses, remediations }
-        };
-        let findings: Vec<AdvisoryVulnerability> = list(document, "vulnerabilities").map(finding).collect();
-        let stated = findings.iter().flat_map(|finding| &finding.statuses).map(|(at, _)| *at);
-        let recommended = list(document, "vulnerabilities")
-            .filter_map(|stated| stated.get("product_status"))
-            .flat_map(|status| positions(status, "recommended"));
-        let statuses =
-            tree.unstated(stated.chain(recommended)).into_iter().map(|at| (at, ProductStatus::Nothing)).collect();
+            findings.push(finding);
+        }
+
+        // The remaining products can still match, as uncertain, through a vulnerability without an id.
+        let remaining = tree.unstated(products_with_status.into_iter());
+        let statuses = remaining.into_iter().map(|product| (product, ProductStatus::Nothing)).collect();
         let unstated = AdvisoryVulnerability { id: None, statuses, remediations: Vec::new() };
         Self { tree, title, groups, findings, unstated, is_exercise, remembered: Mutex::default() }
     }
@@ -113,13 +139,22 @@ impl Advisory {
     }
 
     fn by_title(&self, asset: &str, product: &RegisteredProduct) -> Option<AssetMatchReason> {
-        let title = self.title.as_ref().filter(|_| self.has_key(product))?;
-        let comparison = match_name(product, title).map(|name| compare(product, title, &name));
-        comparison.filter(|it| it.fit >= NameFit::Part && it.is_inside != Some(false))?;
+        let title = self.title.as_ref()?;
+        if !self.has_key(product) {
+            return None;
+        }
+
+        let comparison = compare(product, title, &match_name(product, title)?);
+        if comparison.fit < NameFit::Part || comparison.is_inside == Some(false) {
+            return None;
+        }
+
         let vulnerabilities = self.open_vulnerabilities();
+        if vulnerabilities.is_empty() {
+            return None;
+        }
         let verdict = (AssetMatchStatus::Uncertain, Some(MatchUncertainty::Title));
-        (!vulnerabilities.is_empty())
-            .then(|| AssetMatchReason { vulnerabilities, ..self.reason(asset, verdict, &title.label) })
+        Some(AssetMatchReason { vulnerabilities, ..self.reason(asset, verdict, &title.label) })
     }
 
     fn without_status(&self, asset: &str, compared: &[Option<ProductComparison<'_>>]) -> Option<AssetMatchReason> {
@@ -130,8 +165,9 @@ impl Advisory {
 
     /// The vulnerabilities that affect any of its products.
     fn open_vulnerabilities(&self) -> Vec<Vulnerability> {
-        let is_open =
-            |finding: &&AdvisoryVulnerability| finding.statuses.iter().any(|it| it.1 == ProductStatus::Affected);
+        let is_open = |finding: &&AdvisoryVulnerability| {
+            finding.statuses.iter().any(|(_, status)| *status == ProductStatus::Affected)
+        };
         let ids = self.findings.iter().filter(is_open).filter_map(|finding| finding.id.clone());
         ids.map(|id| Vulnerability { id, exploited: None }).collect()
     }
@@ -161,6 +197,7 @@ impl Advisory {
         if !self.has_key(product) {
             return NameMatches::default();
         }
+
         let listed = self.tree.listed.iter().enumerate();
         let mut found = Vec::from_iter(listed.filter_map(|(at, listed)| Some((at, match_name(product, listed)?))));
         // Keep only the best fits: if a name matches exactly, longer names refer to other products.
@@ -168,11 +205,12 @@ impl Advisory {
         // A list of models is the exception. It remains a partial fit, since a slash may also mark a variant.
         let has_model = |at: usize| self.tree.listed.get(at).is_some_and(|listed| is_listed_model(product, listed));
         found.retain(|(at, name)| Some(name.fit) == best || (best == Some(NameFit::Whole) && has_model(*at)));
-        let mut remembered = self.remembered.lock();
-        if remembered.len() >= REMEMBERED_MAX {
-            remembered.clear();
+
+        let mut cache = self.remembered.lock();
+        if cache.len() >= REMEMBERED_MAX {
+            cache.clear();
         }
-        remembered.entry(product.identity().to_owned()).or_insert(Arc::new(found)).clone()
+        cache.entry(product.identity().to_owned()).or_insert(Arc::new(found)).clone()
     }
 
     /// Matches a product that is registered as `asset`, returning one match per status. The `exploited` flags are filled in later.
@@ -181,24 +219,35 @@ impl Advisory {
         if matches.is_empty() {
             return Vec::from_iter(self.by_title(asset, product));
         }
-        let mut compared = vec![None; self.tree.listed.len()];
-        for (at, name) in matches.iter() {
-            if let Some((comparison, listed)) = compared.get_mut(*at).zip(self.tree.listed.get(*at)) {
+
+        // Compare the versions once for each listed product, and not again for each vulnerability.
+        let mut comparisons = vec![None; self.tree.listed.len()];
+        for (position, name) in matches.iter() {
+            if let (Some(comparison), Some(listed)) = (comparisons.get_mut(*position), self.tree.listed.get(*position))
+            {
                 *comparison = Some(compare(product, listed, name));
             }
         }
+
+        // Vulnerabilities with the same verdict share one reason, which lists each fix once.
         let mut reasons = BTreeMap::<ProductVerdict, AssetMatchReason>::new();
-        let mut known = HashSet::new();
+        let mut seen_fixes = HashSet::new();
         for finding in &self.findings {
-            let Some((verdict, products)) = self.judge(finding, &compared) else { continue };
+            let Some((verdict, products)) = self.judge(finding, &comparisons) else { continue };
             let label = self.first_label(&products);
             let reason = reasons.entry(verdict).or_insert_with(|| self.reason(asset, verdict, label));
-            reason.vulnerabilities.extend(finding.id.clone().map(|id| Vulnerability { id, exploited: None }));
-            let fixes = finding.remediations.iter().filter(|one| self.applies(one, &products)).map(|one| &one.fix);
-            reason.fixes.extend(fixes.filter(|fix| known.insert((verdict, *fix))).cloned());
+            if let Some(id) = &finding.id {
+                reason.vulnerabilities.push(Vulnerability { id: id.clone(), exploited: None });
+            }
+            for remediation in &finding.remediations {
+                if self.applies(remediation, &products) && seen_fixes.insert((verdict, &remediation.fix)) {
+                    reason.fixes.push(remediation.fix.clone());
+                }
+            }
         }
+
         if reasons.is_empty() {
-            return Vec::from_iter(self.without_status(asset, &compared));
+            return Vec::from_iter(self.without_status(asset, &comparisons));
         }
         reasons.into_values().collect()
     }
@@ -209,42 +258,16 @@ impl Advisory {
         finding: &AdvisoryVulnerability,
         compared: &[Option<ProductComparison<'_>>],
     ) -> Option<(ProductVerdict, BTreeSet<usize>)> {
-        let mut hits = Vec::<Hit<'_>>::new();
-        for (at, stated) in &finding.statuses {
-            for (listed, place) in self.tree.entries.get(*at).into_iter().flat_map(|entry| &entry.parts) {
-                hits.extend(compared.get(*listed).copied().flatten().map(|it| (*at, *stated, *place, it)));
+        let mut hits = Vec::new();
+        for &(entry, status) in &finding.statuses {
+            let Some(product) = self.tree.entries.get(entry) else { continue };
+            for &(listed, relation) in &product.parts {
+                if let Some(&Some(comparison)) = compared.get(listed) {
+                    hits.push(Hit { entry, status, relation, comparison });
+                }
             }
         }
-        let own = Vec::from_iter(hits.iter().filter(|(_, _, place, _)| *place == ComponentRelation::Itself));
-        let own_entries: HashSet<usize> = own.iter().map(|(at, ..)| *at).collect();
-        let is_cleared = own.iter().any(|(_, stated, _, it)| {
-            // A fix without a version does not say that the registered version has it.
-            let is_safe = *stated == ProductStatus::NotAffected || (*stated == ProductStatus::Fixed && it.is_bounded);
-            is_safe && it.has_version && it.fit >= NameFit::Whole && it.is_inside == Some(true)
-        });
-        let lists_affected =
-            own.iter().any(|(_, stated, ..)| matches!(stated, ProductStatus::Affected | ProductStatus::LastAffected));
-        let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
-        // The doubt depends only on these two properties, and an advisory may list thousands of versions.
-        let mut doubts = HashMap::new();
-        for (at, stated, place, comparison) in &hits {
-            // For firmware that is named after its device, the firmware's version decides.
-            if *place == ComponentRelation::Platform && own_entries.contains(at) {
-                continue;
-            }
-            let is_superfluous =
-                *stated == ProductStatus::Fixed && *place == ComponentRelation::Itself && lists_affected;
-            let mut verdict = verdict(*stated, *place, *comparison).filter(|_| !is_superfluous);
-            if verdict == Some((AssetMatchStatus::Affected, None)) {
-                let doubt = doubts.entry((comparison.is_bounded, comparison.nearness));
-                let doubt = *doubt.or_insert_with(|| contradiction(*comparison, &own));
-                verdict = doubt.map(|doubt| (AssetMatchStatus::Uncertain, Some(doubt))).or(verdict);
-            }
-            if let Some(verdict) = verdict.filter(|(_, doubt)| doubt.is_none() || !is_cleared) {
-                verdicts.entry(verdict).or_default().insert(*at);
-            }
-        }
-        verdicts.pop_first()
+        most_severe_verdict(&hits)
     }
 
     fn applies(&self, remediation: &Remediation, products: &BTreeSet<usize>) -> bool {

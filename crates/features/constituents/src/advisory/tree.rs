@@ -63,15 +63,48 @@ struct BranchContext<'d> {
     version: Option<&'d str>,
 }
 
+impl<'d> BranchContext<'d> {
+    /// The version that the branches state for a product, without the product's name, which some vendors repeat there.
+    fn stated_version(self, full_name: &str, version_in_name: Option<&'d str>) -> Option<&'d str> {
+        let stated = self.version?;
+        if let Some(product) = self.product
+            && let Some(rest) = stated.strip_prefix(product)
+            && rest.starts_with([' ', '/'])
+        {
+            return Some(rest.trim_start_matches([' ', '/']));
+        }
+        if full_name == stated { Some(version_in_name.unwrap_or(stated)) } else { Some(stated) }
+    }
+}
+
 /// A product defined in terms of others: its full name, and the id and relation of each referenced product.
 type Relationship<'d> = (&'d Value, Vec<(&'d str, ComponentRelation)>);
 
 impl ListedProduct {
+    /// Creates a product with all the names by which it may be registered. `name` is its own, without a version.
+    fn from_names(name: &str, full_name: &str, branch: BranchContext<'_>) -> Self {
+        let vendor = branch.vendor;
+        let mut names = vec![ListedName::new(vendor, name, NameRole::Own)];
+        if let Some(family) = branch.family {
+            names.push(ListedName::new(vendor, family, NameRole::Loose));
+        }
+
+        // Some publishers put the model into the version, so that only the full name has it.
+        if branch.product.is_some_and(|product| product != full_name) {
+            names.push(ListedName::new(vendor, &split_version(full_name).0, NameRole::Loose));
+        }
+
+        let models = model_names(name).iter().map(|model| ListedName::new(vendor, model, NameRole::Own)).collect();
+        let has_vendor = compact(name).starts_with(&compact(vendor));
+        let label = if has_vendor { name.to_owned() } else { format!("{} {name}", branch.vendor) };
+        Self { label, names, models, ..Self::default() }
+    }
+
     /// The products in a title that begins with the vendor, as CISA writes them. The tree may list only their parts or models.
     pub(super) fn of_title(title: &str, tree: &Value) -> Option<Self> {
-        let vendors = list(tree, "branches").filter(|it| text(it, "category") == Some("vendor"));
+        let vendors = list(tree, "branches").filter(|branch| text(branch, "category") == Some("vendor"));
         let begins_title = |vendor: &&str| vendor.split([' ', ',']).next() == title.split(' ').next();
-        let vendor = vendors.filter_map(|it| text(it, "name")).find(begins_title)?;
+        let vendor = vendors.filter_map(|branch| text(branch, "name")).find(begins_title)?;
         let (name, version) = split_version(title);
         let names = vec![ListedName::new(vendor, &name, NameRole::Loose)];
         Some(Self {
@@ -96,8 +129,9 @@ impl AdvisoryProductTree {
         read
     }
 
-    pub(super) fn position(&self, id: &Value) -> Option<usize> {
-        self.by_id.get(id.as_str()?).copied()
+    /// The positions of the known products whose ids `parent` lists under `key`.
+    pub(super) fn find_positions(&self, parent: &Value, key: &str) -> Vec<usize> {
+        list(parent, key).filter_map(|id| self.by_id.get(id.as_str()?).copied()).collect()
     }
 
     /// The entries that the `stated` ones do not account for.
@@ -135,47 +169,47 @@ impl AdvisoryProductTree {
         }
     }
 
+    /// Adds a CSAF product, with the vendor, name and version that it inherits from the branches above it.
     fn add(&mut self, product: &Value, branch: BranchContext<'_>) {
-        let full = text(product, "name").unwrap_or_default();
+        let full_name = text(product, "name").unwrap_or_default();
         // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
-        let written = branch.product.unwrap_or(full);
-        let (name, version) = split_version(written);
-        let named = |name: &str, role| ListedName::new(branch.vendor, name, role);
-        let mut listed = ListedProduct { names: vec![named(&name, NameRole::Own)], ..ListedProduct::default() };
-        listed.models.extend(model_names(&name).iter().map(|model| named(model, NameRole::Own)));
-        listed.names.extend(branch.family.map(|family| named(family, NameRole::Loose)));
-        // Some publishers put the model into the version, so that only the full name has it.
-        listed.names.extend((written != full).then(|| named(&split_version(full).0, NameRole::Loose)));
-        for text in [branch.vendor, branch.family.unwrap_or_default(), written, full] {
+        let versioned_name = branch.product.unwrap_or(full_name);
+        let (name, version) = split_version(versioned_name);
+        let mut listed = ListedProduct::from_names(&name, full_name, branch);
+        for text in [branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name] {
             self.keys.extend(keys_of(text));
         }
+
+        // Order numbers come from the identification helper, and from brackets in the product's own name.
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
         for number in list(helper, "model_numbers").chain(list(helper, "skus")).filter_map(Value::as_str) {
             listed.numbers.extend(order_number(number));
             self.keys.extend(order_number(number));
         }
-        listed.numbers.extend(listed.names.iter().take(1).flat_map(|name| name.numbers.iter().cloned()));
-        if let Some(version) = version.as_deref().filter(|_| branch.product.is_some()) {
+        if let Some(own_name) = listed.names.first() {
+            listed.numbers.extend_from_slice(&own_name.numbers);
+        }
+
+        // A version in the product's name is a series, or just a part of the name, as in `Windows 8.1`. Keep both readings.
+        if branch.product.is_some()
+            && let Some(version) = &version
+        {
             let first_word = keys_of(version).into_iter().next().unwrap_or_default();
-            listed.unsplit = Some((named(written, NameRole::Own), first_word));
+            listed.unsplit = Some((ListedName::new(branch.vendor, versioned_name, NameRole::Own), first_word));
             listed.series = Some(ProductVersionSet::read(version));
         }
-        let has_vendor = compact(&name).starts_with(&compact(branch.vendor));
-        listed.label = if has_vendor { name } else { format!("{} {name}", branch.vendor) };
-        // Some vendors repeat the name in the version.
-        let stated = branch.version.map(|stated| match stated.strip_prefix(branch.product.unwrap_or_default()) {
-            Some(rest) if branch.product.is_some() && rest.starts_with([' ', '/']) => {
-                rest.trim_start_matches([' ', '/'])
-            }
-            _ if full == stated => version.as_deref().unwrap_or(stated),
-            _ => stated,
-        });
-        let in_full = split_version(full).1.filter(|_| branch.version.is_none());
-        let parts = self.list(product, listed, stated, version.as_deref().or(in_full.as_deref()));
+
+        let stated_version = branch.stated_version(full_name, version.as_deref());
+        let version_in_full_name = if branch.version.is_none() { split_version(full_name).1 } else { None };
+        let guessed_version = version.as_deref().or(version_in_full_name.as_deref());
+        let parts = self.list(product, listed, stated_version, guessed_version);
         self.insert(product, parts);
     }
 
-    /// Adds a product with its identifiers. Uses the `stated` version, else one in an identifier, else `guessed`.
+    /// Adds a product, with its CPE name and package URLs as further names. Returns its part for an entry of the
+    /// tree, or none if it has no name at all.
+    ///
+    /// It uses the `stated` version, else one in an identifier, else `guessed`.
     fn list(
         &mut self,
         product: &Value,
@@ -184,8 +218,9 @@ impl AdvisoryProductTree {
         guessed: Option<&str>,
     ) -> Vec<(usize, ComponentRelation)> {
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        let written = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(list(helper, "purls"));
-        let identifiers: Vec<Product> = written.filter_map(|text| Product::read(text.as_str()?)).collect();
+        let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(list(helper, "purls"));
+        let identifiers: Vec<Product> = fields.filter_map(|text| Product::read(text.as_str()?)).collect();
+
         for identifier in &identifiers {
             listed.names.push(ListedName::of_identifier(identifier));
             self.keys.extend(identifier.vendor.iter().chain([&identifier.name]).flat_map(|text| keys_of(text)));
@@ -193,7 +228,8 @@ impl AdvisoryProductTree {
         if listed.names.is_empty() {
             return Vec::new();
         }
-        let version = stated.or(identifiers.iter().find_map(|one| one.version.as_deref())).or(guessed);
+
+        let version = stated.or(identifiers.iter().find_map(|id| id.version.as_deref())).or(guessed);
         listed.versions = version.map(ProductVersionSet::read);
         self.listed.push(listed);
         vec![(self.listed.len() - 1, ComponentRelation::Itself)]
@@ -222,16 +258,19 @@ impl AdvisoryProductTree {
 }
 
 /// A relationship of CSAF 2.0, or a product path of 2.1.
-fn relationship(stated: &Value) -> Option<Relationship<'_>> {
-    let place = |step: &Value| match text(step, "category") {
+fn relationship(definition: &Value) -> Option<Relationship<'_>> {
+    let relation = |step: &Value| match text(step, "category") {
         Some("default_component_of") => ComponentRelation::Whole,
         _ => ComponentRelation::Platform,
     };
-    let first = text(stated, "product_reference").or(text(stated, "beginning_product_reference"))?;
+    let first = text(definition, "product_reference").or(text(definition, "beginning_product_reference"))?;
     let mut references = vec![(first, ComponentRelation::Itself)];
-    references.extend(text(stated, "relates_to_product_reference").map(|id| (id, place(stated))));
-    references.extend(list(stated, "subpaths").filter_map(|it| Some((text(it, "next_product_reference")?, place(it)))));
-    Some((stated.get("full_product_name")?, references))
+    references.extend(text(definition, "relates_to_product_reference").map(|id| (id, relation(definition))));
+    references.extend(
+        list(definition, "subpaths")
+            .filter_map(|subpath| Some((text(subpath, "next_product_reference")?, relation(subpath)))),
+    );
+    Some((definition.get("full_product_name")?, references))
 }
 
 pub(super) fn list<'d>(parent: &'d Value, key: &str) -> std::slice::Iter<'d, Value> {

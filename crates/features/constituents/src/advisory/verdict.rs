@@ -1,6 +1,6 @@
 //! What an advisory's status for a listed product means for a registered product that fits it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::comparison::ProductComparison;
 use super::tree::ComponentRelation;
@@ -48,8 +48,29 @@ pub(super) enum MatchUncertainty {
 /// A match result. Certain matches sort before uncertain ones.
 pub(super) type ProductVerdict = (AssetMatchStatus, Option<MatchUncertainty>);
 
-/// A listed product that fits the registered one: its entry in the tree, its status, and its part in that entry.
-pub(super) type Hit<'a> = (usize, ProductStatus, ComponentRelation, ProductComparison<'a>);
+/// A listed product that fits the registered one.
+pub(super) struct Hit<'a> {
+    /// The position of the entry in the product tree that has the `status`.
+    pub(super) entry: usize,
+    pub(super) status: ProductStatus,
+    /// The listed product's part in that entry.
+    pub(super) relation: ComponentRelation,
+    pub(super) comparison: ProductComparison<'a>,
+}
+
+impl Hit<'_> {
+    fn is_affected(&self) -> bool {
+        matches!(self.status, ProductStatus::Affected | ProductStatus::FirstAffected | ProductStatus::LastAffected)
+    }
+
+    /// Whether the advisory says of exactly the registered name and version that it is fixed or not affected.
+    fn is_known_safe(&self) -> bool {
+        let ProductComparison { fit, has_version, is_bounded, is_inside, .. } = self.comparison;
+        // A fix without a version does not say that the registered version has it.
+        let is_safe = self.status == ProductStatus::NotAffected || (self.status == ProductStatus::Fixed && is_bounded);
+        is_safe && has_version && fit >= NameFit::Whole && is_inside == Some(true)
+    }
+}
 
 impl MatchUncertainty {
     pub(super) const fn text(self) -> &'static str {
@@ -68,44 +89,100 @@ impl MatchUncertainty {
     }
 }
 
-/// Why a product that counts as affected may not be, given the `others` that have the same name.
-pub(super) fn contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option<MatchUncertainty> {
-    let is_affected =
-        |stated| matches!(stated, ProductStatus::Affected | ProductStatus::FirstAffected | ProductStatus::LastAffected);
-    let hit_models: HashSet<&[String]> = others
-        .iter()
-        .filter(|(_, stated, _, it)| is_affected(*stated) && it.is_inside == Some(true))
-        .map(|hit| hit.3.numbers)
-        .collect();
-    others.iter().find_map(|(_, stated, _, other)| {
-        let is_fixed = *stated == ProductStatus::Fixed && other.is_older == Some(false);
-        let is_exempt = *stated == ProductStatus::NotAffected && other.is_bounded && other.is_inside == Some(true);
-        // With `<7.2.8` and `<7.4.3`, version 7.2.9 has the fix of its own branch.
-        let is_past_own_fix =
-            is_affected(*stated) && other.is_inside == Some(false) && other.nearness > affected.nearness;
-        if affected.fit != NameFit::OrderNumber && !other.numbers.is_empty() && !hit_models.contains(other.numbers) {
-            Some(MatchUncertainty::Model)
-        } else if (!affected.is_bounded && (is_fixed || is_exempt)) || (affected.nearness.is_some() && is_past_own_fix)
-        {
-            affected.has_version.then_some(MatchUncertainty::Fix)
-        } else {
-            None
+/// Returns the most severe verdict among the hits of one vulnerability, and the entries of the product tree that cause it.
+pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, BTreeSet<usize>)> {
+    // In a direct hit, the registered product is the component itself, and not something that contains or hosts it.
+    let direct = Vec::from_iter(hits.iter().filter(|hit| hit.relation == ComponentRelation::Itself));
+    let direct_entries: HashSet<usize> = direct.iter().map(|hit| hit.entry).collect();
+    let is_known_safe = direct.iter().copied().any(Hit::is_known_safe);
+    let lists_affected =
+        direct.iter().any(|hit| matches!(hit.status, ProductStatus::Affected | ProductStatus::LastAffected));
+
+    let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
+    let mut contradictions = HashMap::new();
+    for hit in hits {
+        // For firmware that is named after its device, the firmware's version decides.
+        if hit.relation == ComponentRelation::Platform && direct_entries.contains(&hit.entry) {
+            continue;
         }
-    })
+        // A fixed version adds nothing if the affected ones are listed too.
+        if hit.relation == ComponentRelation::Itself && hit.status == ProductStatus::Fixed && lists_affected {
+            continue;
+        }
+
+        let Some((mut status, mut doubt)) = verdict(hit.status, hit.relation, hit.comparison) else { continue };
+        if status == AssetMatchStatus::Affected && doubt.is_none() {
+            // The doubt depends only on these two properties, and an advisory may list thousands of versions.
+            let cached = contradictions.entry((hit.comparison.is_bounded, hit.comparison.nearness));
+            doubt = *cached.or_insert_with(|| contradiction(hit.comparison, &direct));
+            if doubt.is_some() {
+                status = AssetMatchStatus::Uncertain;
+            }
+        }
+
+        // A clear statement that the product is safe overrides uncertain matches, but not certain ones.
+        if doubt.is_none() || !is_known_safe {
+            verdicts.entry((status, doubt)).or_default().insert(hit.entry);
+        }
+    }
+    verdicts.pop_first()
 }
 
-pub(super) fn verdict(
-    stated: ProductStatus,
-    place: ComponentRelation,
-    ProductComparison { fit, is_inside, is_older, .. }: ProductComparison<'_>,
+/// Why a product that counts as affected may not be, given the `others` that have the same name.
+fn contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option<MatchUncertainty> {
+    let affected_models: HashSet<&[String]> = others
+        .iter()
+        .filter(|hit| hit.is_affected() && hit.comparison.is_inside == Some(true))
+        .map(|hit| hit.comparison.numbers)
+        .collect();
+
+    for hit in others {
+        // Without an order number, the registered product could be a model that is not affected.
+        let other = hit.comparison;
+        let is_unaffected_model = !other.numbers.is_empty() && !affected_models.contains(other.numbers);
+        if is_unaffected_model && affected.fit != NameFit::OrderNumber {
+            return Some(MatchUncertainty::Model);
+        }
+        if !affected.has_version {
+            continue;
+        }
+
+        // All versions are said to be affected, and yet the registered one is fixed or exempt.
+        let is_fixed = hit.status == ProductStatus::Fixed && other.is_older == Some(false);
+        let is_exempt = hit.status == ProductStatus::NotAffected && other.is_bounded && other.is_inside == Some(true);
+        if !affected.is_bounded && (is_fixed || is_exempt) {
+            return Some(MatchUncertainty::Fix);
+        }
+
+        // With `<7.2.8` and `<7.4.3`, version 7.2.9 has the fix of its own branch.
+        let is_nearer_branch = affected.nearness.is_some() && other.nearness > affected.nearness;
+        if is_nearer_branch && hit.is_affected() && other.is_inside == Some(false) {
+            return Some(MatchUncertainty::Fix);
+        }
+    }
+    None
+}
+
+/// Decides what the `status` of a listed product means for the registered one. Returns `None` if that is not
+/// concerned.
+fn verdict(
+    status: ProductStatus,
+    relation: ComponentRelation,
+    comparison: ProductComparison<'_>,
 ) -> Option<ProductVerdict> {
-    let is_itself = place == ComponentRelation::Itself;
+    let ProductComparison { fit, is_inside, is_older, .. } = comparison;
+    let is_itself = relation == ComponentRelation::Itself;
     let uncertain = |doubt| Some((AssetMatchStatus::Uncertain, Some(doubt)));
-    match (stated, is_inside) {
+
+    match (status, is_inside) {
         (ProductStatus::NotAffected, _) => None,
+
         // Red Hat and others list only the fixed versions.
         (ProductStatus::Fixed, _) if is_itself && is_older == Some(false) => None,
         (ProductStatus::Fixed, _) if is_itself => uncertain(MatchUncertainty::Update),
+
+        // The registered version is not a listed one. It may still be affected if the advisory gives only one end
+        // of the range.
         (ProductStatus::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => {
             uncertain(MatchUncertainty::Bound)
         }
@@ -113,12 +190,15 @@ pub(super) fn verdict(
             uncertain(MatchUncertainty::Bound)
         }
         (_, Some(false)) => None,
-        _ if place == ComponentRelation::Platform => uncertain(MatchUncertainty::Platform),
+
+        // The version may be a listed one, but something leaves a doubt.
+        _ if relation == ComponentRelation::Platform => uncertain(MatchUncertainty::Platform),
         (ProductStatus::Fixed, _) => uncertain(MatchUncertainty::Update),
         (ProductStatus::Nothing, _) => uncertain(MatchUncertainty::NoStatus),
         (_, None) => uncertain(MatchUncertainty::Version),
         _ if fit == NameFit::Part => uncertain(MatchUncertainty::Name),
         _ if fit == NameFit::Series => uncertain(MatchUncertainty::Series),
+
         (ProductStatus::UnderInvestigation, _) => Some((AssetMatchStatus::UnderInvestigation, None)),
         (ProductStatus::Affected | ProductStatus::FirstAffected | ProductStatus::LastAffected, _) => {
             Some((AssetMatchStatus::Affected, None))

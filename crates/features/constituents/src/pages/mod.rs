@@ -79,9 +79,9 @@ async fn of_object(State(concerns): Service, viewer: Viewer, Path(id): Path<Stri
     let total = audience.count();
     let excluded = audience.excluded();
     let pager = Pager::of(&query, total, ACCOUNTS_PER_PAGE, false);
-    let row = |mut one: ConcernedAccount| {
-        let cell = ReasonsCell::new(std::mem::take(&mut one.reasons), one.readable);
-        (one, cell)
+    let row = |mut account: ConcernedAccount| {
+        let cell = ReasonsCell::new(std::mem::take(&mut account.reasons), account.readable);
+        (account, cell)
     };
     let rows = audience.constituents(pager.range()).map(row).collect();
     let page = viewer.page(SEARCH, "Constituents concerned");
@@ -100,8 +100,8 @@ async fn of_account(State(concerns): Service, viewer: Viewer, Path(id): Path<Str
         page: viewer.page(SEARCH, format!("What concerns {}", account.organisation.name)),
         id: account.id.to_string(),
         assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
-        rows: found.items.into_iter().map(|it| (it.object, cell(it.reasons, it.readable))).collect(),
-        exploited: found.exploited.into_iter().map(|it| it.reason).collect(),
+        rows: found.items.into_iter().map(|item| (item.object, cell(item.reasons, item.readable))).collect(),
+        exploited: found.exploited.into_iter().map(|item| item.reason).collect(),
         older: found.more.then_some(found.cursor),
     })
 }

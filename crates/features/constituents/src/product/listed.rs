@@ -48,6 +48,7 @@ impl ListedName {
         });
         let is_name = |name: &Vec<Word>| name.iter().any(|word| word.text.len() > 1 && !word.is_company_word());
         let vendors: Vec<Vec<Word>> = vendors.filter(is_name).take(VENDORS_MAX).collect();
+
         let (name, numbers) = read(product);
         let mut name = without_suffixes(name);
         let repeated = vendors.iter().filter_map(|vendor| vendor_end(&name, vendor)).max().unwrap_or(0);
@@ -75,10 +76,12 @@ impl ListedName {
         if self.words.iter().any(|word| word.is_in(&["family", "series"])) {
             let before = first.checked_sub(1).and_then(|at| self.words.get(at));
             let with_letters = |model: &Word| {
-                Vec::from_iter(before.filter(|_| model.starts_with_digit()).into_iter().chain([model]).cloned())
+                let letters = if model.starts_with_digit() { before } else { None };
+                Vec::from_iter(letters.into_iter().chain([model]).cloned())
             };
             return self.words.iter().filter(|word| word.is_model() && !word.is_optional).map(with_letters).collect();
         }
+
         let ends_in_model = self.words.iter().rfind(|word| !word.is_optional).is_some_and(Word::is_model);
         let is_series = ends_in_model && self.role == NameRole::Own && self.numbers.is_empty();
         Vec::from_iter(is_series.then(|| self.words.clone()))
@@ -87,14 +90,16 @@ impl ListedName {
 
 /// An order number without spaces and hyphens. `None` for a pattern, and for a text too short to identify a product.
 pub(crate) fn order_number(text: &str) -> Option<String> {
-    let is_number = |it: &String| it.len() >= ORDER_NUMBER_BYTES_MIN && it.contains(|c: char| c.is_ascii_digit());
+    let is_number = |compacted: &String| {
+        compacted.len() >= ORDER_NUMBER_BYTES_MIN && compacted.contains(|c: char| c.is_ascii_digit())
+    };
     Some(compact(text)).filter(|number| is_number(number) && !text.contains(['*', '?']))
 }
 
 /// One name for each model in a list with slashes: `S7-300 CPU` and `S7-400 CPU` for `S7-300/400 CPU`.
 pub(crate) fn model_names(name: &str) -> Vec<String> {
     let is_list =
-        |word: &&str| word.contains('/') && word.split('/').all(|it| it.contains(|c: char| c.is_ascii_digit()));
+        |word: &&str| word.contains('/') && word.split('/').all(|part| part.contains(|c: char| c.is_ascii_digit()));
     let Some(list) = name.split(' ').find(is_list) else { return Vec::new() };
     let after_prefix = list.rsplit_once('-').filter(|(prefix, _)| !prefix.contains('/'));
     let models = after_prefix.map_or(list, |(_, models)| models);
@@ -110,25 +115,41 @@ fn vendor_end(name: &[Word], vendor: &[Word]) -> Option<usize> {
 fn read(product: &str) -> (Vec<Word>, Vec<String>) {
     let mut name = Vec::<Word>::new();
     let mut numbers = Vec::new();
+
+    // After splitting at brackets, every second part is inside a pair of them.
     for (at, part) in product.split(['(', ')']).take(NAME_PARTS_MAX).enumerate() {
         let is_bracketed = at % 2 == 1;
-        let is_code = |number: &String| {
-            let digits = number.bytes().filter(u8::is_ascii_digit).count();
-            number.len() >= BRACKETED_NUMBER_BYTES_MIN && digits * 5 >= number.len() * 2 && !part.contains(',')
-        };
-        if let Some(number) = is_bracketed.then(|| order_number(part)).flatten().filter(is_code) {
+        if is_bracketed && let Some(number) = parse_bracketed_number(part) {
             numbers.push(number);
             continue;
         }
-        let mut found = words(part);
-        found.truncate(found.iter().position(|word| word.is_in(&EXCLUSIONS)).unwrap_or(found.len()));
-        let is_remark = |first: &Word| first.is_in(&REMARKS) || abbreviates(&compact(part), &name);
-        if is_bracketed && found.first().is_some_and(is_remark) {
-            found.iter_mut().for_each(|word| word.is_optional = true);
+
+        // What follows a word such as "except" is not part of the product.
+        let mut part_words = words(part);
+        if let Some(exclusion) = part_words.iter().position(|word| word.is_in(&EXCLUSIONS)) {
+            part_words.truncate(exclusion);
         }
-        name.append(&mut found);
+
+        // A remark or an abbreviation in brackets need not be in the registered name.
+        if is_bracketed
+            && let Some(first) = part_words.first()
+            && (first.is_in(&REMARKS) || abbreviates(&compact(part), &name))
+        {
+            for word in &mut part_words {
+                word.is_optional = true;
+            }
+        }
+        name.append(&mut part_words);
     }
     (name, numbers)
+}
+
+/// Reads a text in brackets as an order number, if it is long, is no list, and at least two fifths of it are digits.
+fn parse_bracketed_number(text: &str) -> Option<String> {
+    let number = order_number(text)?;
+    let digits = number.bytes().filter(u8::is_ascii_digit).count();
+    let is_number = number.len() >= BRACKETED_NUMBER_BYTES_MIN && digits * 5 >= number.len() * 2 && !text.contains(',');
+    if is_number { Some(number) } else { None }
 }
 
 /// Whether the letters begin with the initials of several words in a row, like `ASA` and `TIA Portal`.

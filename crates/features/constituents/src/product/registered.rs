@@ -73,7 +73,24 @@ struct Spelling {
     may_be_model: bool,
 }
 
+impl Spelling {
+    fn new(name: &str, version: Option<&str>) -> Self {
+        Self { words: without_suffixes(words(name)), version: version.map(str::to_owned), may_be_model: false }
+    }
+
+    /// Reads the last word of `name` as a version, if it is a revision or a bare number. A stated `version` goes first.
+    fn guess_trailing_version(name: &str, version: Option<&str>) -> Option<Self> {
+        let (rest, last) = name.rsplit_once(' ')?;
+        let is_number = last.bytes().all(|byte| byte.is_ascii_digit());
+        if !is_number && !is_revision(last) {
+            return None;
+        }
+        Some(Self { may_be_model: is_number, ..Self::new(rest, version.or(Some(last))) })
+    }
+}
+
 impl RegisteredProduct {
+    /// Parses a product that is given as a plain name, a CPE name or a package URL.
     pub(crate) fn read(text: &str) -> Option<Self> {
         let product = Product::read(text)?;
         let is_plain = product.notation == ProductNotation::Name;
@@ -81,26 +98,20 @@ impl RegisteredProduct {
             None if is_plain => split_version(&product.name),
             version => (product.name.clone(), version.clone()),
         };
-        let spell = |name: &str| without_suffixes(words(name));
-        let written = Spelling { words: spell(&name), version, may_be_model: false };
-        let mut names = vec![name.clone()];
-        let expand = |word| SHORT_NAMES.iter().find(|(short, _)| *short == word).map_or(word, |(_, long)| *long);
-        names.extend(Some(Vec::from_iter(name.split(' ').map(expand)).join(" ")).filter(|long| *long != name));
+        let version = version.as_deref();
+        let written = Spelling::new(&name, version);
+
+        // People write plain names loosely, so other readings are tried too. Identifiers are exact.
         let mut guesses = Vec::new();
-        for (at, name) in names.iter().enumerate().filter(|_| is_plain) {
-            if at > 0 {
-                guesses.push(Spelling { words: spell(name), version: written.version.clone(), may_be_model: false });
-            }
-            if let Some((rest, revision)) = name.rsplit_once(' ').filter(|(_, last)| is_revision(last)) {
-                let version = written.version.clone().or_else(|| Some(revision.to_owned()));
-                guesses.push(Spelling { words: spell(rest), version, may_be_model: false });
-            }
-            let ending = name.rsplit_once(' ').filter(|(_, last)| last.bytes().all(|byte| byte.is_ascii_digit()));
-            if let Some((rest, number)) = ending {
-                let version = written.version.clone().or_else(|| Some(number.to_owned()));
-                guesses.push(Spelling { words: spell(rest), version, may_be_model: true });
+        if is_plain {
+            guesses.extend(Spelling::guess_trailing_version(&name, version));
+            let long_name = expand_short_names(&name);
+            if long_name != name {
+                guesses.push(Spelling::new(&long_name, version));
+                guesses.extend(Spelling::guess_trailing_version(&long_name, version));
             }
         }
+
         let vendor = product.vendor.as_deref().unwrap_or_default();
         let package_type = product.package_type.as_deref().unwrap_or_default();
         let identity = format!("{is_plain}|{}|{package_type}|{vendor}|{name}", written.version.is_some());
@@ -127,12 +138,16 @@ impl RegisteredProduct {
 
     /// Look-up keys, of which every advisory that names the product has one among its [`keys_of`](super::words::keys_of).
     pub(crate) fn keys(&self) -> BTreeSet<String> {
-        self.spellings().filter(|spelling| !spelling.may_be_model).flat_map(|it| keys(&it.words)).collect()
+        self.spellings().filter(|spelling| !spelling.may_be_model).flat_map(|reading| keys(&reading.words)).collect()
     }
 
     /// Like [`Self::keys`], for names that the registered one may continue: its first word, which tends to be the vendor.
     pub(crate) fn leading_keys(&self) -> BTreeSet<String> {
-        self.spellings().flat_map(|it| [it.words.get(..1), it.words.get(..2)]).flatten().map(joined).collect()
+        self.spellings()
+            .flat_map(|spelling| [spelling.words.get(..1), spelling.words.get(..2)])
+            .flatten()
+            .map(joined)
+            .collect()
     }
 
     /// What may be an order number in the name, without spaces and hyphens.
@@ -148,7 +163,8 @@ impl RegisteredProduct {
         let all = &self.written.words;
         self.number_spans().filter(|(.., number)| numbers.contains(number)).any(|(start, end, number)| {
             let others = Vec::from_iter(all.iter().take(start).chain(all.iter().skip(end)).cloned());
-            let has_vendor = names.iter().flat_map(|name| &name.vendors).any(|it| !vendor_ends(all, it).is_empty());
+            let has_vendor =
+                names.iter().flat_map(|name| &name.vendors).any(|vendor| !vendor_ends(all, vendor).is_empty());
             others.is_empty()
                 || (number.len() >= UNIQUE_NUMBER_BYTES && (has_vendor || start == 0))
                 || names.iter().any(|name| self.fit_of(&others, name) >= Some(NameFit::Part))
@@ -182,37 +198,47 @@ impl RegisteredProduct {
         })
     }
 
-    fn fit_of(&self, ours: &[Word], name: &ListedName) -> Option<NameFit> {
-        let is_exact = |fit: &NameFit| *fit == NameFit::Whole;
+    /// Compares the words of one spelling, and the vendor, with a listed name. Returns `None` if they are different
+    /// products.
+    fn fit_of(&self, registered: &[Word], name: &ListedName) -> Option<NameFit> {
+        // Two package URLs must agree in type, namespace and name.
         if self.is_package() && name.is_package() {
+            let namespace = name.vendors.first().map(|vendor| joined(vendor)).unwrap_or_default();
             let is_same = self.product.package_type == name.package_type
-                && joined(&self.vendor) == name.vendors.first().map(|it| joined(it)).unwrap_or_default()
-                && joined(ours) == joined(&name.words);
-            return is_same.then_some(NameFit::Whole);
+                && joined(&self.vendor) == namespace
+                && joined(registered) == joined(&name.words);
+            return if is_same { Some(NameFit::Whole) } else { None };
         }
-        let is_same_vendor =
-            !self.vendor.is_empty() && name.vendors.iter().any(|theirs| is_same_vendor(&self.vendor, theirs));
-        let fit = match (self.vendor.is_empty(), name.vendors.is_empty()) {
-            (false, false) if !is_same_vendor => return None,
-            (false, true) => {
-                let in_full = without_suffixes([self.vendor.as_slice(), ours].concat());
-                fit_words(&in_full, name, false).max(fit_words(ours, name, false).filter(is_exact))
-            }
-            _ => {
-                let ends = name.vendors.iter().flat_map(|vendor| vendor_ends(ours, vendor));
-                let after_vendor = ends.filter_map(|end| fit_words(ours.get(end..)?, name, true)).max();
-                after_vendor.max(fit_words(ours, name, is_same_vendor)).max(fit_after_longer_vendor(ours, name))
-            }
+
+        let has_vendor = !self.vendor.is_empty();
+        let fit = if has_vendor && name.vendors.is_empty() {
+            // The listed name may begin with the vendor. Without the vendor, only an exact fit counts.
+            let with_vendor = without_suffixes([self.vendor.as_slice(), registered].concat());
+            let exact_fit = fit_words(registered, name, false).filter(|fit| *fit == NameFit::Whole);
+            fit_words(&with_vendor, name, false).max(exact_fit)
+        } else if has_vendor && !name.vendors.iter().any(|vendor| is_same_vendor(&self.vendor, vendor)) {
+            return None;
+        } else {
+            // The registered name may begin with the vendor.
+            let as_written = fit_words(registered, name, has_vendor);
+            as_written.max(match_after_vendor(registered, name)).max(fit_after_longer_vendor(registered, name))
         };
+
         // Identifiers are not abbreviated, so two that differ name different products.
-        let is_plain = |notation| notation == ProductNotation::Name;
-        let has_name = is_plain(self.product.notation) || is_plain(name.notation);
-        fit.filter(|fit| is_exact(fit) || (has_name && !self.is_package() && !name.is_package()))
+        let has_plain_name = self.product.notation == ProductNotation::Name || name.notation == ProductNotation::Name;
+        let allows_partial_fit = has_plain_name && !self.is_package() && !name.is_package();
+        if allows_partial_fit || fit == Some(NameFit::Whole) { fit } else { None }
     }
 }
 
+/// Spells out the abbreviations in a name, such as `rhel`.
+fn expand_short_names(name: &str) -> String {
+    let expand = |word| SHORT_NAMES.iter().find(|(short, _)| *short == word).map_or(word, |(_, long)| *long);
+    Vec::from_iter(name.split(' ').map(expand)).join(" ")
+}
+
 /// `redhat` is `Red Hat, Inc.`, and `org.apache.logging` is `Apache`.
-fn is_same_vendor(ours: &[Word], theirs: &[Word]) -> bool {
+fn is_same_vendor(registered: &[Word], listed: &[Word]) -> bool {
     let begins = |one: &[Word], other: &[Word]| {
         (0..one.len()).any(|at| {
             one.get(at..).is_some_and(|rest| !vendor_ends(rest, other).is_empty()) && {
@@ -220,20 +246,27 @@ fn is_same_vendor(ours: &[Word], theirs: &[Word]) -> bool {
             }
         })
     };
-    begins(ours, theirs) || begins(theirs, ours)
+    begins(registered, listed) || begins(listed, registered)
+}
+
+/// Compares `Acme Envoy` with the `Envoy` of `Acme`.
+fn match_after_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
+    let ends = name.vendors.iter().flat_map(|vendor| vendor_ends(registered, vendor));
+    ends.filter_map(|end| fit_words(registered.get(end..)?, name, true)).max()
 }
 
 /// Compares `Acme Energy Envoy` with the `Envoy` of `Acme`. The vendors may differ, so the fit is at best partial.
-fn fit_after_longer_vendor(ours: &[Word], name: &ListedName) -> Option<NameFit> {
+fn fit_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
     let mut best: Option<NameFit> = None;
     for vendor in &name.vendors {
         // `Acme Medical` is not `Acme Energy`.
         let is_complete = |end: &usize| vendor.iter().skip(*end).all(Word::is_company_word);
-        for end in vendor_ends(ours, vendor).into_iter().filter(is_complete) {
-            let Some((_, rest)) = ours.get(end..).and_then(<[Word]>::split_first).filter(|it| it.0.is_in(&BUSINESSES))
-            else {
+        for end in vendor_ends(registered, vendor).into_iter().filter(is_complete) {
+            let Some([business, rest @ ..]) = registered.get(end..) else { continue };
+            if !business.is_in(&BUSINESSES) {
                 continue;
-            };
+            }
+
             let forms = rest.iter().take_while(|word| word.is_company_word()).count();
             let product = rest.get(forms..).unwrap_or_default();
             // Otherwise `Acme Energy Manager` would fit every manager.
@@ -244,40 +277,59 @@ fn fit_after_longer_vendor(ours: &[Word], name: &ListedName) -> Option<NameFit> 
     best.min(Some(NameFit::Part))
 }
 
-/// Compares what follows the vendor, if `has_vendor`, with a listed name.
-fn fit_words(ours: &[Word], name: &ListedName, has_vendor: bool) -> Option<NameFit> {
-    let is_empty = |words: &[Word]| words.iter().all(|word| word.is_optional);
-    let theirs = name.words.as_slice();
-    if is_empty(ours) {
-        return has_vendor.then_some(if is_empty(theirs) { NameFit::Whole } else { NameFit::Part });
+/// Compares the words of a registered name with a listed name. `has_vendor` says that the vendors are known to
+/// agree.
+fn fit_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option<NameFit> {
+    let is_all_optional = |words: &[Word]| words.iter().all(|word| word.is_optional);
+    let listed = name.words.as_slice();
+
+    // A vendor's name alone fits each of its products in part.
+    if is_all_optional(registered) {
+        let fit = if is_all_optional(listed) { NameFit::Whole } else { NameFit::Part };
+        return if has_vendor { Some(fit) } else { None };
     }
-    let is_whole = |ours: &[Word]| aligns(ours, theirs, |_, _| false);
-    if is_whole(ours) {
+
+    if is_same_name(registered, listed) {
         return Some(NameFit::Whole);
     }
-    let without_kind = ours.iter().rposition(|word| !word.is_optional && !word.is_in(&KINDS));
-    let shorter = without_kind.and_then(|last| ours.get(..=last)).filter(|shorter| shorter.len() < ours.len());
-    let is_range = ours.last().is_some_and(|last| last.is_in(&KINDS_OF_RANGES));
-    let is_kind_added =
-        |it: &[Word]| is_whole(it) || ((is_range || it.iter().any(Word::is_model)) && is_inside(it, theirs));
-    if is_inside(ours, theirs) || shorter.is_some_and(is_kind_added) || has_platform_first(ours, theirs) {
+    if is_inside(registered, listed)
+        || has_added_device_kind(registered, listed)
+        || has_platform_first(registered, listed)
+    {
         return Some(NameFit::Part);
     }
+
+    // The registered name may be the more specific one, and so a member of the listed series.
     let is_member = match name.role {
-        NameRole::General => !is_empty(theirs) && aligns(theirs, ours, |at, _| at == theirs.len()),
+        NameRole::General => !is_all_optional(listed) && aligns(listed, registered, |at, _| at == listed.len()),
         NameRole::Own | NameRole::Loose => {
-            let begins_alike = ours.first().is_some_and(|first| theirs.iter().any(|word| word.text == first.text));
-            (has_vendor || begins_alike) && name.series().iter().any(|it| is_inside(it, ours))
+            let begins_alike =
+                registered.first().is_some_and(|first| listed.iter().any(|word| word.text == first.text));
+            (has_vendor || begins_alike) && name.series().iter().any(|series| is_inside(series, registered))
         }
     };
-    is_member.then_some(NameFit::Series)
+    if is_member { Some(NameFit::Series) } else { None }
 }
 
-/// Whether `ours` is a name such as `OPC Server for AC 800`, written as `AC 800 OPC Server`.
-fn has_platform_first(ours: &[Word], theirs: &[Word]) -> bool {
-    let mut halves = theirs.splitn(2, |word| word.text == "for");
+/// Whether two names differ only in optional words and spacing.
+fn is_same_name(registered: &[Word], listed: &[Word]) -> bool {
+    aligns(registered, listed, |_, _| false)
+}
+
+/// Whether the registered name fits once a kind of device at its end, such as `router`, is left out.
+fn has_added_device_kind(registered: &[Word], listed: &[Word]) -> bool {
+    let Some(last) = registered.iter().rposition(|word| !word.is_optional && !word.is_in(&KINDS)) else { return false };
+    let Some((shorter, [.., ending])) = registered.split_at_checked(last + 1) else { return false };
+
+    let may_be_part = ending.is_in(&KINDS_OF_RANGES) || shorter.iter().any(Word::is_model);
+    is_same_name(shorter, listed) || (may_be_part && is_inside(shorter, listed))
+}
+
+/// Whether `registered` is a name such as `OPC Server for AC 800`, written as `AC 800 OPC Server`.
+fn has_platform_first(registered: &[Word], listed: &[Word]) -> bool {
+    let mut halves = listed.splitn(2, |word| word.text == "for");
     let (Some(product), Some(platform)) = (halves.next(), halves.next()) else { return false };
-    aligns(ours, &[platform, product].concat(), |_, _| false)
+    is_same_name(registered, &[platform, product].concat())
 }
 
 /// Whether the words occur in a longer name, in order.

@@ -82,32 +82,37 @@ impl ProductVersionSet {
         Self { constraints: constraints(&text.to_lowercase()) }
     }
 
+    /// Whether `version` is in the set. Returns `None` if the range is unparsable, or if the comparison is
+    /// ambiguous.
     pub(crate) fn contain(&self, version: &str) -> Option<bool> {
         let constraints = self.constraints.as_ref()?;
+
         // `<7.2.8, <7.4.3` has one bound for each branch, and the nearest applies.
         if constraints.len() > 1 && constraints.iter().all(|(operator, _)| matches!(operator, Below | UpTo)) {
-            let (operator, bound) = constraints.iter().max_by_key(|(_, bound)| shared_parts(version, bound))?;
-            let is_outside_all =
-                constraints.iter().all(|(operator, bound)| operator.admits(version, bound) == Some(false));
-            let is_inside = operator.admits(version, bound).filter(|is_inside| *is_inside);
-            return if is_outside_all { Some(false) } else { is_inside };
+            return is_below_nearest_bound(constraints, version);
         }
+
+        // Each exact version is an alternative, and so is each interval from a lower bound to the next upper one.
         let mut alternatives = Vec::new();
-        let mut lower = None;
+        let mut open_lower_bound = None;
         let mut is_allowed = Some(true);
         for (operator, bound) in constraints {
-            let admits = operator.admits(version, bound);
+            let is_satisfied = operator.admits(version, bound);
             match operator {
-                IsNot => is_allowed = both(is_allowed, admits),
-                Is => alternatives.push(admits),
-                AtLeast | Above => alternatives.extend(lower.replace(admits)),
-                Below | UpTo => alternatives.push(both(lower.take().unwrap_or(Some(true)), admits)),
+                IsNot => is_allowed = both(is_allowed, is_satisfied),
+                Is => alternatives.push(is_satisfied),
+                AtLeast | Above => alternatives.extend(open_lower_bound.replace(is_satisfied)),
+                Below | UpTo => alternatives.push(both(open_lower_bound.take().unwrap_or(Some(true)), is_satisfied)),
             }
         }
-        alternatives.extend(lower);
-        let is_inside = match alternatives.is_empty() || alternatives.contains(&Some(true)) {
-            true => Some(true),
-            false => (!alternatives.contains(&None)).then_some(false),
+        alternatives.extend(open_lower_bound);
+
+        let is_inside = if alternatives.is_empty() || alternatives.contains(&Some(true)) {
+            Some(true)
+        } else if alternatives.contains(&None) {
+            None
+        } else {
+            Some(false)
         };
         both(is_allowed, is_inside)
     }
@@ -143,31 +148,58 @@ impl ProductVersionSet {
     }
 }
 
+/// Checks `version` against several upper bounds. The result is unknown if only the bound of another branch admits it.
+fn is_below_nearest_bound(bounds: &[(VersionOperator, String)], version: &str) -> Option<bool> {
+    if bounds.iter().all(|(operator, bound)| operator.admits(version, bound) == Some(false)) {
+        return Some(false);
+    }
+
+    let (operator, nearest) = bounds.iter().max_by_key(|(_, bound)| shared_parts(version, bound))?;
+    operator.admits(version, nearest).filter(|is_inside| *is_inside)
+}
+
 fn both(one: Option<bool>, other: Option<bool>) -> Option<bool> {
     if one == Some(false) || other == Some(false) { Some(false) } else { one.and(other) }
 }
 
+/// Rewrites phrases such as `prior to` as operators, and puts spaces between all parts of a range.
+///
+/// In `1.0 to 2.0` the first version is a bound too, so a `~` marks the place: `1.0 ~ <= 2.0`.
+fn normalise_range(text: &str) -> String {
+    let spaced = text.replace(['|', ',', ';'], " ").replace('<', " <").replace('>', " >");
+    let mut range = format!(" {} ", spaced.split_whitespace().collect::<Vec<_>>().join(" "));
+    for (phrase, sign) in BEFORE_VERSION {
+        let marker = if sign.starts_with('<') { "~ " } else { "" };
+        range = range.replace(&format!(" {phrase} "), &format!(" {marker}{sign} "));
+    }
+    range
+}
+
+/// Parses a range in lower case, as `vers:` or in words, into operators and their versions. Returns `None` if it is
+/// not understood.
 fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
     let text = text.strip_prefix("vers:").and_then(|rest| rest.split_once('/')).map_or(text, |(_, range)| range);
-    let spaced = text.replace(['|', ',', ';'], " ").replace('<', " <").replace('>', " >");
-    let mut spaced = format!(" {} ", spaced.split_whitespace().collect::<Vec<_>>().join(" "));
-    for (phrase, sign) in BEFORE_VERSION {
-        // In `1.0 to 2.0` the first version is a bound too.
-        let joins = if sign.starts_with('<') { "~ " } else { "" };
-        spaced = spaced.replace(&format!(" {phrase} "), &format!(" {joins}{sign} "));
-    }
-    let mut found = Vec::<(VersionOperator, String)>::new();
-    let mut pending = None;
-    let mut is_build = false;
-    for word in spaced.split_whitespace().filter(|word| !FILLERS.contains(word)) {
+    let is_list = text.contains(['|', ',', ';']);
+
+    let mut bounds = Vec::<(VersionOperator, String)>::new();
+    let mut pending_operator = None;
+    let mut is_build_word = false;
+    for word in normalise_range(text).split_whitespace().filter(|word| !FILLERS.contains(word)) {
         // `17 Update 5` is one version.
-        if std::mem::replace(&mut is_build, POST_RELEASES.contains(&word)) && is_version(word) || is_build {
-            found.last_mut()?.1.extend([" ", word]);
+        let is_build_number = is_build_word && is_version(word);
+        is_build_word = POST_RELEASES.contains(&word);
+        if is_build_word || is_build_number {
+            bounds.last_mut()?.1.extend([" ", word]);
             continue;
         }
+
+        // An operator may stand alone, and then waits for its version.
         let (operator, version) = VersionOperator::split(word);
-        pending = operator.or(pending);
-        let last = found.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
+        pending_operator = operator.or(pending_operator);
+
+        // An exact version may turn out to be a bound: before `~`, which stands for "to", or before "earlier" or
+        // "later".
+        let last = bounds.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
         match (version, last) {
             ("", _) | ("~", None) => {}
             ("~", Some(last)) => *last = AtLeast,
@@ -175,27 +207,29 @@ fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
             (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
             (version, last) if is_version(version) && !is_span(version) => {
                 // In `8.x < 8.2`, the first version is a bound too.
-                if let Some(last) =
-                    last.filter(|_| matches!(pending, Some(Below | UpTo)) && !text.contains(['|', ',', ';']))
+                if !is_list
+                    && matches!(pending_operator, Some(Below | UpTo))
+                    && let Some(last) = last
                 {
                     *last = AtLeast;
                 }
-                found.push((pending.take().unwrap_or(Is), version.to_owned()));
+                bounds.push((pending_operator.take().unwrap_or(Is), version.to_owned()));
             }
             // `2.1 SP3` is one version.
             (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
-                found.last_mut()?.1.extend([" ", word]);
+                bounds.last_mut()?.1.extend([" ", word]);
             }
             _ => return None,
         }
     }
+
     // `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
-    if let [(Below | UpTo, upper), (AtLeast | Above, lower)] = found.as_slice()
+    if let [(Below | UpTo, upper), (AtLeast | Above, lower)] = bounds.as_slice()
         && compare(lower, upper) == Some(Ordering::Less)
     {
-        found.reverse();
+        bounds.reverse();
     }
-    pending.is_none().then_some(found)
+    if pending_operator.is_some() { None } else { Some(bounds) }
 }
 
 pub(crate) fn is_version(word: &str) -> bool {
@@ -207,30 +241,13 @@ pub(crate) fn split_version(full: &str) -> (String, Option<String>) {
     if !full.contains(' ') {
         return split_package(full);
     }
+
     let full = full.replace("(v. ", "(v").replace("(v ", "(v");
     let words = Vec::from_iter(full.split_whitespace());
-    let bare = |word: &str| {
-        let word = word.trim_end_matches([',', ':']);
-        let is_inner = word.trim_start_matches('(').contains('(');
-        if is_inner { word } else { word.trim_matches(['(', ')']) }.to_lowercase()
-    };
-    // Without a dot, other numbers after `V` are models, as in `SINAMICS V90`.
-    let is_major = |word: &str| matches!(word.strip_prefix('v').map(str::parse::<u16>), Some(Ok(0..30 | 1900..3000)));
-    let find = |is_start: &dyn Fn(&str) -> bool| words.iter().skip(1).position(|word| is_start(&bare(word)));
-    let Some(start) = find(&starts_version).or_else(|| find(&is_major)).map(|at| at + 1) else { return (full, None) };
-    let goes_on = |word: &&&str| {
-        let is_remark = word.starts_with('(');
-        let word = bare(word);
-        let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
-        let tables: [&[&str]; 5] = [&POST_RELEASES, &FILLERS, &DOWNWARDS, &UPWARDS, &["to", "through"]];
-        !is_remark
-            && (starts_version(&word)
-                || is_major(&word)
-                || letters.is_empty()
-                || tables.iter().any(|it| it.contains(&letters)))
-    };
-    let end = start + 1 + words.iter().skip(start + 1).take_while(goes_on).count();
-    let version = Vec::from_iter(words.iter().take(end).skip(start).map(|word| bare(word))).join(" ");
+    let Some(start) = find_version_start(&words) else { return (full, None) };
+    let end = start + 1 + words.iter().skip(start + 1).take_while(|word| is_version_continuation(word)).count();
+    let version = Vec::from_iter(words.iter().take(end).skip(start).copied().map(normalise_word)).join(" ");
+
     // In `ABC prior to 4.2`, the words before the number belong to the version.
     let before = Vec::from_iter(words.iter().take(start).copied()).join(" ");
     let bound = BEFORE_VERSION
@@ -240,6 +257,41 @@ pub(crate) fn split_version(full: &str) -> (String, Option<String>) {
     let (before, sign) = bound.unwrap_or((&before, ""));
     let name = Vec::from_iter(std::iter::once(before).chain(words.iter().skip(end).copied())).join(" ");
     (name, Some(format!("{sign}{version}")))
+}
+
+/// Finds the word with which the version in a name begins. The first word always belongs to the name.
+fn find_version_start(words: &[&str]) -> Option<usize> {
+    let find = |is_start: fn(&str) -> bool| words.iter().skip(1).position(|word| is_start(&normalise_word(word)));
+    let position = find(starts_version).or_else(|| find(is_major_version))?;
+    Some(position + 1)
+}
+
+/// Whether a word after a version still belongs to it, like `SP1` or `earlier`. A remark in brackets does not.
+fn is_version_continuation(word: &str) -> bool {
+    if word.starts_with('(') {
+        return false;
+    }
+
+    let word = normalise_word(word);
+    let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
+    let tables: [&[&str]; 5] = [&POST_RELEASES, &FILLERS, &DOWNWARDS, &UPWARDS, &["to", "through"]];
+    starts_version(&word)
+        || is_major_version(&word)
+        || letters.is_empty()
+        || tables.iter().any(|table| table.contains(&letters))
+}
+
+/// Whether a word is like `v17` or `v2022`. Without a dot, other numbers after `V` are models, as in `SINAMICS V90`.
+fn is_major_version(word: &str) -> bool {
+    matches!(word.strip_prefix('v').map(str::parse::<u16>), Some(Ok(0..30 | 1900..3000)))
+}
+
+/// Puts a word in lower case, without the punctuation around it. The brackets of `15.2(4)` stay.
+fn normalise_word(word: &str) -> String {
+    let word = word.trim_end_matches([',', ':']);
+    let has_inner_bracket = word.trim_start_matches('(').contains('(');
+    let bare = if has_inner_bracket { word } else { word.trim_matches(['(', ')']) };
+    bare.to_lowercase()
 }
 
 fn split_package(full: &str) -> (String, Option<String>) {
@@ -257,8 +309,8 @@ fn starts_version(text: &str) -> bool {
 }
 
 fn shared_parts(version: &str, other: &str) -> usize {
-    let both = parts(version).zip(parts(other));
-    both.map_or(0, |(ours, theirs)| ours.iter().zip(&theirs).take_while(|(one, other)| one == other).count())
+    let (Some(left), Some(right)) = (parts(version), parts(other)) else { return 0 };
+    left.iter().zip(&right).take_while(|(one, other)| one == other).count()
 }
 
 /// `1.0-2.0` and `20-33` may be ranges, or versions with their builds.
@@ -298,26 +350,36 @@ fn continues(version: &str, other: &str) -> bool {
     parts(version).zip(parts(other)).is_some_and(|(long, short)| long.starts_with(&short) && is_numeric(&short))
 }
 
+/// Compares two versions part by part. Returns `None` if one is unparsable, or if their order is ambiguous.
 fn compare(version: &str, other: &str) -> Option<Ordering> {
     if version == other {
         return Some(Ordering::Equal);
     }
-    let ours = parts(version)?;
-    let theirs = parts(other)?;
-    let rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
-    for at in 0..ours.len().max(theirs.len()) {
-        let order = match (ours.get(at).copied(), theirs.get(at).copied()) {
+
+    let version_parts = parts(version)?;
+    let other_parts = parts(other)?;
+    let pre_release_rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
+
+    for at in 0..version_parts.len().max(other_parts.len()) {
+        let order = match (version_parts.get(at).copied(), other_parts.get(at).copied()) {
+            // A wildcard, as in `8.x`, matches all the remaining parts.
             (_, Some(VersionPart::Word("x" | "*"))) => return Some(Ordering::Equal),
             (one, other) if one == other => Ordering::Equal,
+
+            // A missing number counts as 0.
             (Some(VersionPart::Number(one)), Some(VersionPart::Number(other))) => one.cmp(&other),
             (Some(VersionPart::Number(one)), None) => one.cmp(&0),
             // A constituent that registered `7.2` may run any 7.2.x, so the order against `7.2.4` is unknown.
             (None, Some(VersionPart::Number(1..))) if continues(other, version) => return None,
             (None, Some(VersionPart::Number(other))) => 0.cmp(&other),
-            (Some(VersionPart::Word(one)), Some(VersionPart::Word(other))) => rank(one)?.cmp(&rank(other)?),
+
+            // A pre-release comes before its release, and a service pack after it. Other words have no order.
+            (Some(VersionPart::Word(one)), Some(VersionPart::Word(other))) => {
+                pre_release_rank(one)?.cmp(&pre_release_rank(other)?)
+            }
             (Some(VersionPart::Word(one)), None) if POST_RELEASES.contains(&one) => Ordering::Greater,
-            (Some(VersionPart::Word(one)), _) => rank(one).map(|_| Ordering::Less)?,
-            (_, Some(VersionPart::Word(other))) => rank(other).map(|_| Ordering::Greater)?,
+            (Some(VersionPart::Word(one)), _) => pre_release_rank(one).map(|_| Ordering::Less)?,
+            (_, Some(VersionPart::Word(other))) => pre_release_rank(other).map(|_| Ordering::Greater)?,
             (None, None) => Ordering::Equal,
         };
         if order.is_ne() {

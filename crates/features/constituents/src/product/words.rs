@@ -44,6 +44,10 @@ impl Word {
     pub(super) fn starts_with_digit(&self) -> bool {
         self.text.starts_with(|c: char| c.is_ascii_digit())
     }
+
+    fn first_byte(&self) -> Option<u8> {
+        self.text.bytes().next()
+    }
 }
 
 pub(super) fn words(text: &str) -> Vec<Word> {
@@ -84,65 +88,102 @@ pub(super) fn joined(words: &[Word]) -> String {
     words.iter().map(|word| word.text.as_str()).collect()
 }
 
-/// The positions in `name` at which a product may begin after the vendor: after its leading words, and after each legal form.
+/// If `name` begins with `vendor`, returns each position in `name` at which the product's own words may begin.
 pub(super) fn vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
-    let initial = |words: &[Word]| words.first().and_then(|word| word.text.bytes().next());
-    if initial(name) != initial(vendor) {
+    if name.first().and_then(Word::first_byte) != vendor.first().and_then(Word::first_byte) {
         return Vec::new();
     }
-    // A CPE name has the vendor in one word, as in `paloaltonetworks`.
-    let is_leading = |written: &str| match vendor {
-        [only] if only.text.strip_prefix(written).is_some_and(|rest| COMPANY_WORDS.contains(&rest)) => true,
-        _ => (1..=vendor.len()).any(|count| vendor.get(..count).is_some_and(|first| joined(first) == written)),
-    };
-    let whole = joined(vendor);
-    let starts = (1..=name.len()).map_while(|count| Some((count, joined(name.get(..count)?))));
-    let starts = starts.take_while(|(_, written)| whole.starts_with(written.as_str()));
-    let mut ends = Vec::from_iter(starts.filter(|(_, written)| is_leading(written)).map(|(count, _)| count));
+
+    // People shorten a vendor to its first words, so the product may follow any number of them.
+    let whole_vendor = joined(vendor);
+    let mut prefix = String::new();
+    let mut ends = Vec::new();
+    for (position, word) in name.iter().enumerate() {
+        prefix += &word.text;
+        if !whole_vendor.starts_with(&prefix) {
+            break;
+        }
+        if is_vendor_prefix(&prefix, vendor) {
+            ends.push(position + 1);
+        }
+    }
+
+    // It may also follow each legal form after that. `S.p.A.` has three words.
     while let Some(&end) = ends.last() {
-        // `S.p.A.` has three words.
-        let is_form = |form: &[Word]| match form {
-            [word] => word.is_company_word(),
-            letters => letters.iter().all(|it| it.text.len() == 1) && COMPANY_WORDS.contains(&joined(letters).as_str()),
+        let Some(next) = (end + 1..=end + 3).rfind(|next| name.get(end..*next).is_some_and(is_company_form)) else {
+            break;
         };
-        let Some(next) = (end + 1..=end + 3).rfind(|next| name.get(end..*next).is_some_and(is_form)) else { break };
         ends.push(next);
     }
     ends
+}
+
+/// Whether `prefix` is some leading words of the vendor, joined.
+fn is_vendor_prefix(prefix: &str, vendor: &[Word]) -> bool {
+    match vendor {
+        // A CPE name has the vendor in one word, as in `paloaltonetworks`.
+        [only] if only.text.strip_prefix(prefix).is_some_and(|rest| COMPANY_WORDS.contains(&rest)) => true,
+        _ => (1..=vendor.len()).any(|count| vendor.get(..count).is_some_and(|first| joined(first) == prefix)),
+    }
+}
+
+fn is_company_form(words: &[Word]) -> bool {
+    match words {
+        [word] => word.is_company_word(),
+        letters => {
+            letters.iter().all(|letter| letter.text.len() == 1) && COMPANY_WORDS.contains(&joined(letters).as_str())
+        }
+    }
 }
 
 /// Whether all required words of `sought` occur in `name`, in order. Two words equal one that joins them, as in `PAN-OS` and `PANOS`.
 ///
 /// `may_skip` gets the position of the next sought word, and a required word of `name` that would be passed over.
 pub(super) fn aligns(sought: &[Word], name: &[Word], may_skip: impl Fn(usize, &Word) -> bool) -> bool {
-    let is_same = |ours: &[Word], theirs: &[Word]| {
-        ours.iter().flat_map(|word| word.text.bytes()).eq(theirs.iter().flat_map(|word| word.text.bytes()))
-    };
-    // The positions in `name` that can be reached with this many sought words, with one more, and with two more.
-    let mut reached = [1_u64, 0, 0];
+    // Bit sets of the positions in `name` that can be reached after `at` sought words, and after one more.
+    let mut reached = 1_u64;
+    let mut reached_next = 0_u64;
+
     for at in 0..=sought.len() {
-        let [mut here, mut next, mut after_next] = reached;
+        let mut reached_after_next = 0;
         for (position, word) in name.iter().enumerate() {
-            if here >> position & 1 == 0 {
+            if reached & (1 << position) == 0 {
                 continue;
             }
-            here |= u64::from(word.is_optional || may_skip(at, word)) << (position + 1);
-            let initial = |word: &Word| word.text.bytes().next();
-            if sought.get(at).map(initial) != Some(initial(word)) {
+            if word.is_optional || may_skip(at, word) {
+                reached |= 1 << (position + 1);
+            }
+            if sought.get(at).map(Word::first_byte) != Some(word.first_byte()) {
                 continue;
             }
-            let takes = |ours: usize, theirs: usize| {
-                let both = sought.get(at..at + ours).zip(name.get(position..position + theirs));
-                u64::from(both.is_some_and(|(ours, theirs)| is_same(ours, theirs))) << (position + theirs)
-            };
-            next |= takes(1, 1) | takes(1, 2);
-            after_next |= takes(2, 1);
+
+            // Match one word with one, one with two, or two with one.
+            if has_same_letters(sought.get(at..at + 1), name.get(position..position + 1)) {
+                reached_next |= 1 << (position + 1);
+            }
+            if has_same_letters(sought.get(at..at + 1), name.get(position..position + 2)) {
+                reached_next |= 1 << (position + 2);
+            }
+            if has_same_letters(sought.get(at..at + 2), name.get(position..position + 1)) {
+                reached_after_next |= 1 << (position + 1);
+            }
         }
-        let Some(word) = sought.get(at) else { return here >> name.len() & 1 == 1 };
-        reached = [if word.is_optional { next | here } else { next }, after_next, 0];
-        if reached == [0; 3] {
+
+        // After the last sought word, the end of `name` must be reachable.
+        let Some(word) = sought.get(at) else { return reached & (1 << name.len()) != 0 };
+
+        // An optional word may also be left out.
+        reached = if word.is_optional { reached_next | reached } else { reached_next };
+        reached_next = reached_after_next;
+        if reached == 0 && reached_next == 0 {
             break;
         }
     }
     false
+}
+
+/// Whether both runs of words exist, and are equal when joined.
+fn has_same_letters(left: Option<&[Word]>, right: Option<&[Word]>) -> bool {
+    let (Some(left), Some(right)) = (left, right) else { return false };
+    left.iter().flat_map(|word| word.text.bytes()).eq(right.iter().flat_map(|word| word.text.bytes()))
 }
