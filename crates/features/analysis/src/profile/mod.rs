@@ -19,6 +19,7 @@ use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssess
 use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_provenance::StoreError;
 
 pub use self::entity::{EntityProfile, TechniqueUse};
@@ -41,7 +42,6 @@ const UNITS_MAX: usize = 20_000;
 /// An object with more units is a bulk list, in which a value is related only to its own element and to the tags of the list.
 const BULK_LIST_UNITS: u64 = 5_000;
 const LISTED: usize = 20;
-const DAY_S: u64 = 86_400;
 
 /// What the newest visible objects that contain a subject say about it.
 struct ProfileScan<'c> {
@@ -340,6 +340,8 @@ fn reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
 
 fn days(objects: &[ObjectRow]) -> Vec<DayTally> {
     let mut days = BTreeMap::<u64, usize>::new();
-    objects.iter().for_each(|object| *days.entry(object.reported_at - object.reported_at % DAY_S).or_default() += 1);
+    objects
+        .iter()
+        .for_each(|object| *days.entry(object.reported_at - object.reported_at % SECONDS_PER_DAY).or_default() += 1);
     days.into_iter().map(|(day, objects)| DayTally { day, objects }).collect()
 }

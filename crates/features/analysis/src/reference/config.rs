@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use cresset_gateway::outbound_section;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::Deserialize;
 
 use crate::source_section::{SourceLocation, check_sections, deserialize_optional_duration, interval};
 
 /// Default polling interval for URLs, in seconds. Catalogues are large and change slowly.
-const URL_EVERY_S: u64 = 86_400;
+const URL_EVERY_S: u64 = SECONDS_PER_DAY;
 
 outbound_section! {
     /// `[[reference]]`: where a catalogue of actors, malware or techniques comes from.

@@ -192,9 +192,7 @@ fn media_type(context: &GatewayContext, name: &str) -> Result<String, String> {
 }
 
 fn tlp(name: &str) -> Result<Tlp, String> {
-    let colour = name.to_ascii_uppercase().replace("TLP:", "").replace("WHITE", "CLEAR");
-    let found = Tlp::ALL.into_iter().find(|tlp| tlp.label().strip_prefix("TLP:") == Some(colour.as_str()));
-    found.ok_or_else(|| "clear, green, amber, amber+strict or red".to_owned())
+    Tlp::from_user_input(name).ok_or_else(|| "clear, green, amber, amber+strict or red".to_owned())
 }
 
 /// Reads two fields, each given by its name and value, as the ends of a range. `None` if both are absent.

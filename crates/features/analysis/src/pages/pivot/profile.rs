@@ -7,7 +7,7 @@ use cresset_gateway::limits::pad_search;
 use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::{Topic, TopicKind};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text::{counted, defang, formatted, number};
 use cresset_ui::{ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, file_response, render};
 use tokio::time::Instant;
@@ -20,7 +20,6 @@ use crate::pages::navigation::SEARCH;
 use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, profile};
 use crate::reference::{EntityAlias, ReferenceStore, written};
 
-const DAY_S: u64 = 86_400;
 /// Minimum and maximum number of columns in the timeline chart.
 const COLUMNS_MIN: u64 = 14;
 const COLUMNS_MAX: u64 = 30;
@@ -212,19 +211,19 @@ fn seen_with(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<Pi
 
 /// Charts the objects from the first day until today, grouping days to stay within `COLUMNS_MAX` columns.
 fn chart(days: &[DayTally], now: u64) -> ColumnChart {
-    let today = days.last().map_or(now, |last| last.day.max(now)) / DAY_S;
-    let span = today + 1 - days.first().map_or(today, |first| first.day / DAY_S);
+    let today = days.last().map_or(now, |last| last.day.max(now)) / SECONDS_PER_DAY;
+    let span = today + 1 - days.first().map_or(today, |first| first.day / SECONDS_PER_DAY);
     let step = span.div_ceil(COLUMNS_MAX);
     let columns = span.div_ceil(step).max(COLUMNS_MIN);
     let starts = Vec::from_iter((1..=columns).rev().map(|back| (today + 1).saturating_sub(back * step)));
 
     let count = |start: &u64| -> u64 {
-        let within = days.iter().filter(|tally| (*start..start + step).contains(&(tally.day / DAY_S)));
+        let within = days.iter().filter(|tally| (*start..start + step).contains(&(tally.day / SECONDS_PER_DAY)));
         within.map(|tally| tally.objects as u64).sum()
     };
     let format = if span > 300 { "%-d %b %y" } else { "%-d %b" };
     let title = if step == 1 { "Objects by day".to_owned() } else { format!("Objects in periods of {step} days") };
-    ColumnChart::new(title, starts.iter().map(|start| formatted(start * DAY_S, format)))
+    ColumnChart::new(title, starts.iter().map(|start| formatted(start * SECONDS_PER_DAY, format)))
         .series("Objects", starts.iter().map(count))
 }
 
