@@ -114,13 +114,19 @@ pub(super) fn may_have_mark(token: &str) -> bool {
     !token.is_ascii() || token.contains('\\') || STEM_SEARCH.is_match(token)
 }
 
-/// No sentence or path is this long without a space, dot or hyphen.
+/// Shorter texts are always searched.
 const BASE64_BYTES_MIN: usize = 1024;
 
 /// Whether the whole text is encoded data, such as a partner's roster or a malware sample.
 fn is_base64_data(text: &str) -> bool {
     let is_base64_digit = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/';
-    text.len() >= BASE64_BYTES_MIN && text.trim_end_matches('=').bytes().all(is_base64_digit)
+    let digits = text.trim_end_matches('=');
+    if digits.len() < BASE64_BYTES_MIN || !digits.bytes().all(is_base64_digit) {
+        return false;
+    }
+
+    // Form-encoded prose has a `+` after each word, but Base64 only one in 64 characters.
+    digits.matches('+').count() <= digits.len() / 16
 }
 
 /// Finds a mark in a text. EU and NATO take precedence, because their marks contain national ones (`TRÈS SECRET UE`).
@@ -255,7 +261,9 @@ mod tests {
         let data = "iBDxFRTm".repeat(BASE64_BYTES_MIN / 8);
         assert_eq!(mark_in(&format!("{data}/vSNfd/m15==")), None);
 
-        for text in [format!("VSNfD {data}"), format!("{data}/VS-NfD"), "Ablage/VSNfD/Lage".to_owned()] {
+        let padded = format!("VSNfD{}", "=".repeat(BASE64_BYTES_MIN));
+        let form = format!("VS+NfD{}", "+Lagebild".repeat(BASE64_BYTES_MIN));
+        for text in [padded, form, format!("VSNfD {data}"), format!("{data}/VS-NfD"), "Ablage/VSNfD/Lage".to_owned()] {
             assert_eq!(mark_in(&text), Some(ClassificationAuthority::Germany));
         }
     }
