@@ -21,6 +21,10 @@ pub(crate) fn classical_client_is_refused(site: &HubSite) -> Result<Option<Strin
     if answer.status.success() || text.contains("CONNECTION ESTABLISHED") {
         bail!("a classical TLS client completed a handshake with {}:\n{text}", site.name);
     }
+    if text.contains("connect:errno=") {
+        bail!("the classical TLS client did not reach {}:\n{text}", site.name);
+    }
+
     // `error:0A000410:SSL routines:ssl3_read_bytes:sslv3 alert handshake failure:../ssl/..`: the reason is field 4.
     let reason = text.lines().find_map(|line| line.split_once("error:")?.1.split(':').nth(3).map(str::to_owned));
     Ok(Some(format!("{version}: {}", reason.unwrap_or_else(|| "no handshake".to_owned()))))

@@ -289,6 +289,8 @@ async fn ask(client: &Client, method: Method, target: &str) -> Result<Vec<u8>> {
     loop {
         let body = if method == Method::POST { "{}" } else { "" };
         let response = client.request(method.clone(), target).body(body).send().await?;
+        // A failed search would pass for one that finds no canary.
+        ensure!(response.status() != StatusCode::INTERNAL_SERVER_ERROR, "`{target}` fails with status 500");
         if response.status() != StatusCode::TOO_MANY_REQUESTS {
             return Ok(response.bytes().await?.to_vec());
         }
