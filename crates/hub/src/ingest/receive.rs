@@ -31,7 +31,8 @@
 //! - Nothing is served before it is verified, admitted and durable.
 //! - Receiving an envelope again gives no second object or receipt.
 //! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
-//! - Classified or erased content is not kept for relaying either.
+//! - Classified or erased content is not kept for relaying once it is found.
+//!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked.
 //! - A new version supersedes the earlier ones even if it is held or refused.
 
 use std::sync::Arc;

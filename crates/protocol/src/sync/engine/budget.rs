@@ -65,7 +65,7 @@ impl ForkBackoff {
         true
     }
 
-    /// Toggles with each attempt.
+    /// Toggles with each granted attempt.
     pub(super) fn is_odd_turn(&self) -> bool {
         self.taken % 2 == 1
     }
