@@ -30,7 +30,7 @@ impl AlertService {
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
             let step = AlertShare { channel, ..share(&row, AlertStep::Delivered) };
-            self.publisher.log.log_once(TOPIC, [step.to_bytes()])?;
+            self.publisher.log().log_once(TOPIC, [step.to_bytes()])?;
             self.deliveries.set(&name, &self.now().to_be_bytes())?;
             self.changed.send_replace(());
         }
@@ -52,14 +52,14 @@ impl AlertService {
         let rows = ids.iter().filter_map(|id| index.alerts.get(id));
         let steps: Vec<AlertShare> = rows.flat_map(|row| self.steps(&index, row)).collect();
         drop(index);
-        let logged = self.publisher.log.log_once(TOPIC, steps.iter().map(AlertShare::to_bytes));
+        let logged = self.publisher.log().log_once(TOPIC, steps.iter().map(AlertShare::to_bytes));
         logged.inspect_err(|_| self.index.lock().unlogged.extend(ids))
     }
 
     /// Returns the steps of an alert that belong in the log: its sending, if this hub sent it, and its
     /// acknowledgements.
     fn steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {
-        let log = self.publisher.log.id;
+        let log = self.publisher.log().id;
         let version = row.handle.object.version;
 
         // These steps are already in an earlier generation of the log. Logging them again would record the wrong time.

@@ -94,7 +94,7 @@ pub fn look_up(
     let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
     let matches = find_reports(context, &reader, &terms)?;
 
-    let guard = context.publisher.benign.guard();
+    let guard = context.publisher.benign().guard();
     let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
     for (((value, kind), terms), ValueMatches { results, more }) in

@@ -99,7 +99,7 @@ pub fn related_to(
         subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare(other, shared)
     };
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
-        reader.related_with_names(opened, &context.publisher.benign.guard(), resolve, compare)?;
+        reader.related_with_names(opened, &context.publisher.benign().guard(), resolve, compare)?;
 
     let reader_without_red = reader.of_all_formats().for_related_objects();
     let mut related = Vec::new();

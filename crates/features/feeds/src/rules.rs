@@ -130,7 +130,7 @@ fn write(
     let included = fitting(sizes, SET_BYTES_MAX);
 
     let mut omissions_named = 0;
-    let membership = context.publisher.membership.snapshot();
+    let membership = context.publisher.membership().snapshot();
     let mut text = String::new();
     let mut strictest = Tlp::Clear;
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {

@@ -137,7 +137,7 @@ pub(crate) async fn post(
 
 impl EventIntake {
     pub(crate) fn new(context: &GatewayContext, spool: Arc<Spool>) -> Self {
-        let suppressions = context.publisher.suppressions.clone();
+        let suppressions = context.publisher.suppressions().clone();
         Self { hub: context.hub.clone(), suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 

@@ -118,7 +118,7 @@ impl GatewayData for MatchingService {
 impl MatchingService {
     async fn wake_on_changes(&self) {
         let mut commits = self.access.commits();
-        let mut members = self.publisher.membership.changes();
+        let mut members = self.publisher.membership().changes();
         loop {
             // Neither channel can close, because this service owns both senders.
             tokio::select! {

@@ -211,7 +211,7 @@ impl<'a> PeriodCorrelation<'a> {
         &self,
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<ValueOverlap>, ServiceError> {
-        let guard = self.opener.context.publisher.benign.guard();
+        let guard = self.opener.context.publisher.benign().guard();
         let is_benign = |value: &Observable| guard.check(value).is_some();
         self.values.section(
             entries,

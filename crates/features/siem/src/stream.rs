@@ -124,7 +124,7 @@ impl SiemStream {
         let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
         let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
         let changed = changes.objects();
-        self.sweep.observe_guard(self.context.publisher.benign.guard().generation());
+        self.sweep.observe_guard(self.context.publisher.benign().guard().generation());
         let swept = block_in_place(|| self.sweep.page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
         objects.extend(self.sweep.single_objects(self.context.hub.now().0));

@@ -39,10 +39,10 @@ pub struct GatewayContext {
 impl GatewayContext {
     /// Creates the context from a running hub's services.
     pub fn new(hub: &cresset_hub::startup::HubServices, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
-        let sources = hub.publisher.detectors.sources.clone();
+        let sources = hub.publisher.detectors().sources.clone();
         let weak_accounts = Arc::downgrade(&accounts);
         let no_names = Arc::<[String]>::default();
-        hub.publisher.benign.follow_constituents(move || {
+        hub.publisher.benign().follow_constituents(move || {
             weak_accounts.upgrade().map_or_else(|| no_names.clone(), |accounts| accounts.snapshot().own_names())
         });
 

@@ -110,7 +110,7 @@ impl Hub {
 
     /// Returns the logged alert steps, each with whether it concerns an early warning.
     fn steps(&self) -> Vec<(AlertStep, bool)> {
-        let log = &self.publisher.log;
+        let log = self.publisher.log();
         let openings = log.store().logs.openings(&log.id, LeafIndex(0), 10_000).unwrap();
         let shares = openings.iter().filter_map(|(_, opening)| AlertShare::decode(&opening.share).ok());
         shares.map(|share| (share.step, share.warning.is_some())).collect()

@@ -72,7 +72,7 @@ pub fn profile(
     let catalogue = ReferenceStore::new(context).catalogue()?;
     let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
 
-    let guard = context.publisher.benign.guard();
+    let guard = context.publisher.benign().guard();
     let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
     let assessment = scan.evidence.assessment(context, reader, scan.more)?;
     let (exploited, mut summary) = exploitation(context, &subject)?;

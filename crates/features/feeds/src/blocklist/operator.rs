@@ -60,7 +60,7 @@ impl BlockLists {
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.
     pub fn pap_withholds_newest(&self) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let guard = self.context.publisher.benign.guard();
+        let guard = self.context.publisher.benign().guard();
         let reader = self.own_reader(Arc::downgrade(&request));
         let probe = PapExclusionCheck { guard: &guard, filter: None };
 

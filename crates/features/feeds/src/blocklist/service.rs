@@ -120,7 +120,7 @@ impl BlockLists {
     ) -> Result<bool, ServiceError> {
         let reader = reader.for_equal_rights();
         let key = (ViewCacheKey::of(&reader), filter.clone());
-        let guard = self.context.publisher.benign.guard();
+        let guard = self.context.publisher.benign().guard();
         let check = PapExclusionCheck { guard: &guard, filter: Some(filter) };
         let finding = check.search(&reader, filter.since(self.now()), self.cache.pap_findings.get(&key))?;
         let is_withheld = finding.withheld.is_some();
@@ -131,7 +131,7 @@ impl BlockLists {
     }
 
     pub(super) fn inputs<'a>(&'a self, reader: &'a Reader<'a>) -> Result<ViewRefreshInputs<'a>, ServiceError> {
-        let guard = self.context.publisher.benign.guard();
+        let guard = self.context.publisher.benign().guard();
         let decisions = self.decisions.read()?;
         let false_positives = self.context.sightings.false_positives()?;
         Ok(ViewRefreshInputs {

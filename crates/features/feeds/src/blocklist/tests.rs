@@ -59,7 +59,7 @@ fn event(number: u8, version: u64, domain: &str, tags: &[&str]) -> String {
 
 fn mark_benign(hub: &TestGateway, value: &str) {
     let options = BenignEntryOptions { by: "an operator".into(), reason: "ours".into(), lifetime_s: None };
-    cresset_tasks::block_in_place(|| hub.context.publisher.benign.add(&[value.to_owned()], false, &options)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.publisher.benign().add(&[value.to_owned()], false, &options)).unwrap();
 }
 
 fn withdraw(hub: &TestGateway, number: u8) {

@@ -125,7 +125,7 @@ async fn a_withdrawn_feed_continues_only_once_it_is_allowed() {
     let order = LocalWithdrawalRequest { uuid, class: Class::Error, reason: "wrong".into(), by: "an operator".into() };
     block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
     assert!(bench.send(list(1..11), query()).await.unwrap_err().message.contains("was withdrawn"));
-    assert!(bench.hub.context.publisher.suppressions.allow_object(&uuid).unwrap());
+    assert!(bench.hub.context.publisher.suppressions().allow_object(&uuid).unwrap());
     bench.publish(0..10).await;
     assert_eq!(bench.blocked().await, values(0..10));
 }

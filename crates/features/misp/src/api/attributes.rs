@@ -115,7 +115,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
     let publisher = api.publisher.clone();
     let new_attributes = move |_: &EventReader<'_>, event: &ServedEvent| {
         let existing = types_and_values(event);
-        let guard = publisher.benign.guard();
+        let guard = publisher.benign().guard();
 
         let mut attributes = Vec::new();
         for indicator in found_in(&params)? {

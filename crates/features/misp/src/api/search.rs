@@ -99,7 +99,7 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
         let reader = reader.with_other_formats();
         let reader = &if options.has_single_elements() { reader.for_attributes(&criteria)? } else { reader };
         let query = reader.query_for(&criteria)?;
-        let guard = publisher.benign.guard();
+        let guard = publisher.benign().guard();
         let detection = DetectionResultFilter::new(reader, &criteria, &options)?;
         let search = RestSearch {
             reader,

@@ -24,7 +24,7 @@ const VALUES_MAX: usize = 5_000;
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
 pub(super) async fn index(State(api): Api, _: Caller) -> Json<Value> {
-    let lists: Vec<Value> = api.publisher.benign.guard().warning_lists().iter().map(line).collect();
+    let lists: Vec<Value> = api.publisher.benign().guard().warning_lists().iter().map(line).collect();
     Json(json!({ "Warninglists": lists }))
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
     let values = values(&read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
     let found = api.read(&caller, move |_| {
-        let guard = publisher.benign.guard();
+        let guard = publisher.benign().guard();
         let lists = guard.warning_lists();
 
         let hits = |value: String| {

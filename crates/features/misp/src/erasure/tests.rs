@@ -325,9 +325,9 @@ async fn a_holder_erases_and_expires_what_it_received() {
     // A statement of destruction names the owner's leaf.
     let owner = &hub.hub.hub.services.log;
     let entries = owner.store().logs.entries(&owner.id, 0..u64::MAX).unwrap();
-    peer.publisher.log.store().logs.commit_mirror(&owner.id, LeafIndex(0), &entries, None, &[]).unwrap();
+    peer.publisher.log().store().logs.commit_mirror(&owner.id, LeafIndex(0), &entries, None, &[]).unwrap();
     let is_kept =
-        |number| peer.publisher.log.store().catalog.object_records(&id(number)).unwrap()[0].data_key.is_some();
+        |number| peer.publisher.log().store().catalog.object_records(&id(number)).unwrap()[0].data_key.is_some();
     let subjects = peer.subjects.clone();
 
     assert!(

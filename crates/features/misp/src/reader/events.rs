@@ -72,7 +72,7 @@ impl MispEventService {
             hub,
             access,
             sightings,
-            benign: context.publisher.benign.clone(),
+            benign: context.publisher.benign().clone(),
             accounts,
             contributions,
             local_tags,

@@ -73,7 +73,7 @@ impl Tally for ActivityTally {
         let today = now.0 / SECONDS_PER_DAY;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
         let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_basis_of(&checkpoint));
-        let guard = context.publisher.benign.guard();
+        let guard = context.publisher.benign().guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
 
         // A new day moves the counted period. Without a list of changes, everything is read again.

@@ -95,7 +95,7 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
         event(&peer, 3, "There [x](y)", &["tlp:green", "actor:grey-heron", "cresset:purpose=\"defence\""], values());
     publish(&peer, there, everybody()).await;
     let terms = BenignEntryOptions { by: "test".into(), reason: "ours".into(), lifetime_s: None };
-    let add = || peer.publisher.benign.add(&["benign.ferry-login.net".to_owned()], false, &terms);
+    let add = || peer.publisher.benign().add(&["benign.ferry-login.net".to_owned()], false, &terms);
     cresset_tasks::block_in_place(add).unwrap();
 
     let reports = reports(&peer);
@@ -103,9 +103,9 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     // The peer has the objects, but not yet the log that shows who else received them.
     assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
     cresset_tasks::block_in_place(|| {
-        let origin = &bench.hub.context.publisher.log;
+        let origin = bench.hub.context.publisher.log();
         let entries = origin.store().logs.entries(&origin.id, 0..u64::MAX).unwrap();
-        peer.publisher.log.store().logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
+        peer.publisher.log().store().logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
     });
     let report = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
     assert_eq!((report.campaigns.total, report.overlaps.total), (1, 1), "{report:?}");

@@ -174,7 +174,7 @@ impl TaxiiWriter {
         // Search this hub's STIX documents, and keep those that the account's organisation has added.
         let terms = vec![published_ids.iter().copied().filter_map(uuid_of).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
-        let origins = vec![self.publisher.me];
+        let origins = vec![self.publisher.me()];
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
             let handle = handle?;
             let formats = &self.library.formats;

@@ -16,7 +16,7 @@ const DESTROYED: &str = "this version was withdrawn; send one with a later `modi
 impl TaxiiWriter {
     /// For each object, why it must not be published again.
     pub(super) fn suppressed(&self, objects: &[PostedObject<'_>]) -> Result<Vec<Option<String>>, StoreError> {
-        let mut screening = self.publisher.suppressions.screening()?;
+        let mut screening = self.publisher.suppressions().screening()?;
         let destroyed = self.destroyed_before()?;
         let cause = |object: &PostedObject<'_>| {
             // Never suppress definition objects, because every producer uses the same ones.
