@@ -8,8 +8,8 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
+use crate::formatting::plain;
 use crate::names::HubNameTable;
-use crate::words::plain;
 
 /// Maximum number of alert steps kept per log. The oldest are dropped first.
 const STEPS_MAX: usize = 20_000;

@@ -10,8 +10,8 @@ use cresset_protocol::limits::BUNDLE_FILES_MAX;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
+use crate::formatting::plain;
 use crate::source::{BundleSource, SourceError, may_be_in_bundle};
-use crate::words::plain;
 
 pub use self::TarBundle as Archive; // former name
 

@@ -9,9 +9,9 @@ use cresset_protocol::ids::{AudienceId, ConsortiumId, HubId, LogId};
 
 use crate::facts::intern;
 use crate::finding::Findings;
+use crate::formatting::format_error;
 use crate::verdict::Verdict;
 use crate::views::PermittedView;
-use crate::words::format_error;
 
 /// The permitted recipients of each view, by leaf index. `None` means unknown; a separate finding then reports why.
 pub(crate) type RecipientsByView = BTreeMap<u64, Option<Rc<BTreeSet<HubId>>>>;

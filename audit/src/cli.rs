@@ -1,11 +1,11 @@
 //! The command line interface. Results go to stdout, diagnostics to stderr.
 
+mod audit_args;
 mod questions;
 mod replay;
 mod rosters;
 mod static_log;
 mod streams;
-mod terms;
 mod timestamps;
 mod watch;
 
@@ -24,12 +24,12 @@ use cresset_cli::{FileKind, HelpLayout};
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 
+use self::audit_args::{RequirementArgs, parse_consortium};
 use self::questions::{CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
 use self::replay::ReplayArgs;
 use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
 use self::static_log::VerifyTilesArgs;
 use self::streams::{print, read};
-use self::terms::{RequirementArgs, parse_consortium};
 use self::timestamps::TimestampsArgs;
 use self::watch::WatchArgs;
 use crate::locate::locate;

@@ -9,12 +9,12 @@ use cresset_protocol::log::tile::TILE_WIDTH;
 
 use crate::context::ReplayContext;
 use crate::finding::Findings;
+use crate::formatting::when;
 use crate::log::{LogReplay, ReplaysByLog};
 use crate::membership::log_entry;
 use crate::replicas::{Replica, Replicas};
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
-use crate::words::when;
 
 /// Reports missing parts of the logs in scope, and stale logs.
 pub(crate) fn check(

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
 
-use crate::vkey::NamedKey;
+use crate::verifier_key::NamedKey;
 
 pub use self::{ConfirmationRequirement as Demand, QuorumFraction as Fraction, WitnessPolicyError as DemandError}; // former names
 
@@ -223,7 +223,7 @@ pub enum WitnessPolicyError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vkey;
+    use crate::verifier_key;
     use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
 
     fn keys(n: u8) -> LogKeys {
@@ -235,9 +235,12 @@ mod tests {
     }
 
     fn policy(rest: &str) -> Result<WitnessPolicy, WitnessPolicyError> {
-        let mut text = format!("# members\n\nlog {}\n", vkey::to_text(&origin(0), &keys(0)));
+        let mut text = format!("# members\n\nlog {}\n", verifier_key::to_text(&origin(0), &keys(0)));
         for n in 1..=4 {
-            text.push_str(&format!("\twitness  W{n} {} https://w.example\n", vkey::to_text(&origin(n), &keys(n))));
+            text.push_str(&format!(
+                "\twitness  W{n} {} https://w.example\n",
+                verifier_key::to_text(&origin(n), &keys(n))
+            ));
         }
         WitnessPolicy::parse(&(text + rest))
     }
@@ -279,7 +282,7 @@ mod tests {
         check("group X any\n", "expected a valid `log`, `witness`, `group` or `quorum` line");
         check("witness W9 junk\n", "invalid verifier key");
         check("quorum\x07 W1\n", "control character");
-        let twice = format!("witness W9 {}\n", vkey::to_text(&origin(1), &keys(1)));
+        let twice = format!("witness W9 {}\n", verifier_key::to_text(&origin(1), &keys(1)));
         check(&twice, "duplicate witness key");
         assert_eq!(policy("").unwrap_err(), WitnessPolicyError::NoQuorum);
     }

@@ -17,9 +17,9 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::bundle::Bundle;
+use crate::formatting::format_error;
 use crate::membership;
 use crate::source::BundleSource;
-use crate::words::format_error;
 
 pub use self::{EvidenceCheckpoint as Signed, TreeSummary as Tree}; // former names
 

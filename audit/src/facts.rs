@@ -14,8 +14,8 @@ use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
 
+use crate::formatting::plain;
 use crate::matching::MatchSummary;
-use crate::words::plain;
 
 /// The data that a replay retains for later queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

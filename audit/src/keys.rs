@@ -7,20 +7,20 @@ use cresset_protocol::ids::ConsortiumId;
 use crate::bundle::Bundle;
 use crate::membership;
 use crate::source::BundleSource;
-use crate::vkey;
+use crate::verifier_key;
 
 /// Returns `log` and `witness` lines for the current log of each active hub in the bundle's verified roster.
 ///
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn policy_lines(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<String, String> {
-    let bundle = Bundle::open(source).map_err(|e| crate::words::format_error(&e))?;
+    let bundle = Bundle::open(source).map_err(|e| crate::formatting::format_error(&e))?;
     let roster = membership::verify_or_explain(&bundle, consortium)?.current();
     let mut out = format!("# consortium {consortium}, roster version {}\n", roster.version());
     for hub in roster.active_hubs() {
         let newest = hub.current_log().and_then(|log| Some((log, log.keys_at(bundle.manifest().created)?)));
         let Some((log, keys)) = newest else { continue };
-        let key = vkey::to_text(&log.origin, keys);
+        let key = verifier_key::to_text(&log.origin, keys);
         let _ = write!(out, "# {} {}\nlog {key}\nwitness {} {key}\n", hub.country, hub.domain, hub.domain);
     }
     Ok(out)

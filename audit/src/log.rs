@@ -19,11 +19,11 @@ use thiserror::Error;
 
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
+use crate::formatting::format_error;
 use crate::membership::log_entry;
 use crate::records::{RecordChecker, RecordsReplay};
 use crate::tiles::{TreeBuilder, TreeReplayError, raw_leaves};
 use crate::verdict::Verdict;
-use crate::words::format_error;
 
 pub(crate) type ReplaysByLog = BTreeMap<LogId, LogReplay>;
 

@@ -16,8 +16,8 @@ use cresset_protocol::sync::directory::{KnownLog, LogDirectory};
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
+use crate::formatting::format_error;
 use crate::verdict::Verdict;
-use crate::words::format_error;
 
 /// Verifies the rosters of a bundle. `None` if there is none, or version 0 is not the consortium's.
 pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &mut Findings) -> Option<RosterChain> {

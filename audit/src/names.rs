@@ -6,7 +6,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 
-use crate::words::plain;
+use crate::formatting::plain;
 
 /// The placeholder name of a hub that no roster lists. A record with such a hub is INVALID.
 const UNLISTED: &str = "unlisted hub";

@@ -6,8 +6,8 @@ use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::context::ReplayContext;
+use crate::formatting::{count, duration, when};
 use crate::log::{LogReplay, ReplaysByLog};
-use crate::words::{count, duration, when};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]

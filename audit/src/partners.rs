@@ -12,9 +12,9 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use crate::bundle::Bundle;
 use crate::evidence::chain_of_file;
 use crate::finding::Findings;
+use crate::formatting::format_error;
 use crate::source::PARTNERS_DIRECTORY;
 use crate::verdict::Verdict;
-use crate::words::format_error;
 
 /// Tolerance for clock skew, and for the delay between permitting a transfer and logging it.
 pub(crate) const GRACE_SECONDS: u64 = 300;

@@ -7,7 +7,7 @@ use cresset_protocol::log::public::PolicyShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::words::plain;
+use crate::formatting::plain;
 
 /// Maximum number of policy changes reported per log. Further ones are only counted.
 pub const POLICIES_MAX: usize = 1_000;

@@ -108,7 +108,7 @@ fn decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<ReleaseAudit, (Ver
 
     ReleaseAudit::from_bytes(bytes).map_err(|error| match error {
         ReleaseError::OtherEngine(_) => (Verdict::Incomplete, format!("NOT-REPLAYED: {error}")),
-        _ => (Verdict::Invalid, crate::words::format_error(&error)),
+        _ => (Verdict::Invalid, crate::formatting::format_error(&error)),
     })
 }
 

@@ -16,6 +16,7 @@ use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
 pub use crate::facts::RetainedData;
 use crate::finding::Findings;
+use crate::formatting::format_error;
 use crate::history::AuditHistory;
 use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
@@ -31,8 +32,7 @@ use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
-use crate::words::format_error;
-use crate::{coverage, crossings, fetches, membership, notices, receipts};
+use crate::{coverage, fetches, membership, notices, receipts, transfer_checks};
 
 pub use self::{
     ReplayOptions as Options, ReplayOutput as Examined, ReplayRequest as Request, RetainedData as Keep,
@@ -244,7 +244,7 @@ fn replay_side(
     check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
     receipts::check(&cx, &mut replays, &mut accumulator.findings);
     fetches::check(&cx, &mut replays, &mut accumulator);
-    let transfers = crossings::check(&cx, &mut replays, &mut partners, &mut accumulator.findings);
+    let transfers = transfer_checks::check(&cx, &mut replays, &mut partners, &mut accumulator.findings);
     coverage::check(&cx, &replicas, &mut replays, &mut accumulator.findings);
 
     let parts = ReportParts {

@@ -12,10 +12,10 @@ use serde::Serialize;
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
+use crate::formatting::plain;
 use crate::membership::log_entry;
 use crate::request::ReplayRequest;
 use crate::verdict::Verdict;
-use crate::words::plain;
 
 /// Who chose the logs in scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

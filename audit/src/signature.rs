@@ -7,8 +7,8 @@ use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::bundle::Bundle;
+use crate::formatting::{format_error, when};
 use crate::membership::log_entry;
-use crate::words::{format_error, when};
 
 pub use self::VerifiedBundleSignature as Signed; // former name
 

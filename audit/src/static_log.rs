@@ -10,8 +10,8 @@ use cresset_protocol::log::tile::{TILE_WIDTH, TileId, number_path};
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
+use crate::formatting::format_error;
 use crate::source::BundleSource;
-use crate::words::format_error;
 
 /// Maximum size of a checkpoint, tile or entry bundle.
 const FILE_BYTES_MAX: usize = 64 << 10;

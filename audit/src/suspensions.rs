@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
+use crate::formatting::{format_error, plain};
 use crate::verdict::Verdict;
-use crate::words::{format_error, plain};
 
 /// An officer's suspension of a hub. If several statements give it different end times, the earliest applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

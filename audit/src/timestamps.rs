@@ -14,9 +14,9 @@ use serde::Serialize;
 use thiserror::Error;
 
 use crate::bundle::{Bundle, BundleReadError};
+use crate::formatting::when;
 use crate::source::{BundleSource, SourceError};
 use crate::verdict::Verdict;
-use crate::words::when;
 
 pub use self::{
     RejectedTimestamp as Rejected, TimestampAudit as Timestamps, TimestampAuthorities as Authorities,

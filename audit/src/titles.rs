@@ -6,8 +6,8 @@ use cresset_protocol::ids::{LogId, ObjectUuid};
 use serde::Deserialize;
 
 use crate::bundle::Bundle;
+use crate::formatting::{format_error, plain};
 use crate::source::TITLES_PATH;
-use crate::words::{format_error, plain};
 
 const FILE_BYTES_MAX: usize = 256 << 20;
 

@@ -8,7 +8,7 @@ mod values;
 use std::fmt;
 
 use cresset_cli::deadlines::{Deadline, DeadlineLevel};
-use cresset_control::status::figures::HubMetricsSnapshot;
+use cresset_control::status::metrics::HubMetricsSnapshot;
 use cresset_gateway::TargetStatus;
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use prometheus_client::encoding::text::encode;

@@ -3,7 +3,7 @@
 //! It speaks plain HTTP, because hubs need it most when their certificates have expired. Requests are signed with keys that the
 //! roster lists, and each side verifies the rosters and certificates that it receives.
 
-mod callers;
+mod connection_limits;
 mod http;
 mod rosters;
 mod service;

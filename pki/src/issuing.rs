@@ -23,7 +23,7 @@ use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, public_key, to_pem};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
-use crate::{clock, files, newest};
+use crate::{clock, files, rollback};
 
 /// Folder beside the issuing CA's configuration: `issued/<hub id>/<serial number>.pem`.
 const REGISTER: &str = "issued";
@@ -94,7 +94,7 @@ impl IssuingAuthority {
             return Err(PkiError::RootExpired);
         }
         check_issued(&self.certificate, &self.root, now)?;
-        newest::check(&self.holder, chain)?;
+        rollback::check(&self.holder, chain)?;
 
         let consortium_name = &chain.founding().body().name;
         let leaf = hub_certificate(&self.key()?, key, &entry.domain, consortium_name, now)?;

@@ -18,7 +18,7 @@ use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
-use crate::{clock, files, membership, newest, officer};
+use crate::{clock, files, membership, officer, rollback};
 
 /// A hub is vetted again after a year, unless an officer says otherwise.
 const VETTING_DAYS: u64 = 365;
@@ -105,7 +105,7 @@ pub(crate) fn sign(
     if decision.verdict == ApprovalVerdict::Approve {
         request.check_against(&roster)?;
     }
-    newest::check(holder, chain)?;
+    rollback::check(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
 
     let OfficerDecision { verdict, reason, vet_again, evidence } = decision;

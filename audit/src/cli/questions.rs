@@ -8,8 +8,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
+use super::audit_args::AuditArgs;
 use super::streams::print_with;
-use super::terms::AuditArgs;
 use crate::locate::AuditUsageError;
 
 #[derive(Args)]

@@ -8,8 +8,8 @@ use cresset_audit::page;
 use cresset_audit::replay::RetainedData;
 use cresset_audit::verdict::Verdict;
 
+use super::audit_args::AuditArgs;
 use super::streams::print;
-use super::terms::AuditArgs;
 
 #[derive(Args)]
 pub(super) struct ReplayArgs {

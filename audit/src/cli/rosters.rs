@@ -10,8 +10,8 @@ use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::chain::RosterChain;
 
+use super::audit_args::parse_consortium;
 use super::streams::read;
-use super::terms::parse_consortium;
 use crate::locate::locate;
 
 /// The exit code that all Cresset programs use for a failed verification.

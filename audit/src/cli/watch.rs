@@ -9,8 +9,8 @@ use cresset_audit::watch::{WatchLimits, WatchStatus, Watcher, replace_file};
 use cresset_cli::period;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 
+use super::audit_args::parse_consortium;
 use super::streams::print;
-use super::terms::parse_consortium;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -6,7 +6,7 @@ use askama::Template;
 
 use super::text::formatted;
 use crate::alerts::{AlertReport, AlertTimeline, elapsed};
-use crate::words::{count, thousands};
+use crate::formatting::{count, thousands};
 
 /// Maximum number of alerts on the page. Those with an early warning come first, then the latest.
 const ALERTS_MAX: usize = 10;

@@ -4,11 +4,11 @@ use askama::Template;
 
 use super::activity::SharingActivity;
 use super::verdict::tone;
+use crate::formatting::{count, list};
 use crate::history::CopyState;
 use crate::notices::Notice;
 use crate::report::Report;
 use crate::verdict::Verdict;
-use crate::words::{count, list};
 
 const QUOTED_MAX: usize = 5;
 

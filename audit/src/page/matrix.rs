@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::activity::SharingActivity;
 use super::text;
-use crate::words::thousands;
+use crate::formatting::thousands;
 
 /// Above the first limit a table uses the full page width. Above the second, large numbers are rounded.
 const SMALL_HUBS_MAX: usize = 6;

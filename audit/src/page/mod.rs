@@ -16,10 +16,10 @@ use cresset_protocol::log::bundle_signature::Period;
 
 use self::activity::SharingActivity;
 use self::text::day;
+use crate::formatting::{list, plain};
 use crate::replay::ReplayOutput;
 use crate::report::Report;
 use crate::verdict::Verdict;
-use crate::words::{list, plain};
 
 /// `verdict_html`, `findings_html` and the `render` functions give the output of other templates, which is already escaped.
 #[derive(Template)]

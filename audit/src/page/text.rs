@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use cresset_protocol::object::marking::Tlp;
 
 pub(super) fn format_number(number: impl Borrow<u64>) -> String {
-    crate::words::thousands(*number.borrow())
+    crate::formatting::thousands(*number.borrow())
 }
 
 pub(super) fn formatted(seconds: u64, format: &str) -> String {
@@ -31,7 +31,7 @@ pub(super) fn within(seconds: u64) -> String {
         7_200..345_600 => (3_600, "hour"),
         _ => (86_400, "day"),
     };
-    crate::words::count(seconds.div_ceil(unit).max(1), name)
+    crate::formatting::count(seconds.div_ceil(unit).max(1), name)
 }
 
 pub(super) const fn tlp_class(tlp: &Tlp) -> &'static str {

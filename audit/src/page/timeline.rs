@@ -9,9 +9,9 @@ use cresset_protocol::object::marking::Tlp;
 use super::activity::SharingActivity;
 use super::text;
 use super::withdrawals::ground;
+use crate::formatting::{count, duration, list};
+use crate::membership_periods::{MemberKind, terms};
 use crate::report::Report;
-use crate::terms::{MemberKind, terms};
-use crate::words::{count, duration, list};
 
 /// The possible intervals of one bar: length in seconds, name, and time format of the axis.
 const INTERVALS: [(u64, &str, &str); 7] = [

@@ -7,9 +7,9 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::activity::SharingActivity;
 use super::text;
+use crate::formatting::list;
 use crate::report::Report;
 use crate::verdict::Verdict;
-use crate::words::list;
 
 /// Maximum number of hubs listed by name. More are shown as a count.
 const NAMED_MAX: usize = 6;

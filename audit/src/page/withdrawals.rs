@@ -7,9 +7,9 @@ use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::activity::{SharingActivity, Withdrawal, WithdrawalCompliance};
 use super::text::{self, within};
+use crate::formatting::{count, list, thousands};
 use crate::history::CopyState;
 use crate::names::HubNameTable;
-use crate::words::{count, list, thousands};
 
 /// Maximum number of table rows. Unanswered withdrawals come first, then the latest.
 const ROWS_MAX: usize = 20;

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
+use crate::formatting::{list, when};
 use crate::history::AuditHistory;
 use crate::report::{ConfirmationSummary, Report};
-use crate::words::{list, when};
 
 /// Maximum number of findings in a query result. `cresset-audit replay` lists more.
 const FINDINGS_SHOWN: usize = 10;

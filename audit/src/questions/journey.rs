@@ -8,11 +8,11 @@ use cresset_protocol::log::slot::ReceiptOutcome;
 
 use super::table::{AuditQueryError, QueryTable, Row, listed, time};
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, ReleaseReasons};
+use crate::formatting::{class_name, count, list, when};
 use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
 use crate::names::HubNameTable;
 use crate::report::Report;
 use crate::transfers::{ExportedItem, LogTransfers, TransferLedger};
-use crate::words::{class_name, count, list, when};
 
 const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
 const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];

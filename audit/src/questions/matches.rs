@@ -7,11 +7,11 @@ use cresset_protocol::log::bundle_signature::Period;
 
 use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, listed, time};
 use crate::facts::ReleaseFacts;
+use crate::formatting::{count, list, thousands, when};
 use crate::history::{AuditHistory, LogHistory};
 use crate::matching::{MatchKind, MatchSummary};
 use crate::names::HubNameTable;
 use crate::report::Report;
-use crate::words::{count, list, thousands, when};
 
 const COLUMNS: &[&str] =
     &["time", "message", "asker", "holder", "size", "asker_domain", "holder_domain", "object", "leaf"];

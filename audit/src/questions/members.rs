@@ -4,10 +4,10 @@ use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
 use super::table::{QueryTable, Row, listed, overlaps, time};
+use crate::formatting::{count, plain, when};
 use crate::history::AuditHistory;
+use crate::membership_periods::{MemberKind, MembershipPeriod, terms};
 use crate::report::Report;
-use crate::terms::{MemberKind, MembershipPeriod, terms};
-use crate::words::{count, plain, when};
 
 const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until", "roster", "note"];
 

@@ -6,10 +6,10 @@ use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
 use super::table::{AuditQueryError, QueryTable, Row, listed, overlaps, time};
+use crate::formatting::{count, plain};
 use crate::history::AuditHistory;
 use crate::policy::{BundleInForce, PolicyInForce};
 use crate::report::Report;
-use crate::words::{count, plain};
 
 const COLUMNS: &[&str] = &["hub", "since", "until", "policy", "domain", "digests", "engine", "leaf"];
 const MAIN_COLUMNS: &[&str] = &["hub", "since", "until", "policy"];

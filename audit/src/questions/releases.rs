@@ -8,10 +8,10 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, time};
 use crate::facts::ReleaseFacts;
+use crate::formatting::{count, list, thousands};
 use crate::history::{AuditHistory, LogHistory, RecipientCopy};
 use crate::report::Report;
 use crate::titles::ObjectTitles;
-use crate::words::{count, list, thousands};
 
 const COLUMNS: &[&str] = &[
     "time",

@@ -6,7 +6,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::words::when;
+use crate::formatting::when;
 
 /// One value for every column.
 pub(super) type Row = Vec<Value>;

@@ -8,11 +8,11 @@ use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
 use super::table::{QueryTable, Row, RowGenerator, time};
+use crate::formatting::{class_name, list};
 use crate::history::AuditHistory;
 use crate::membership::log_entry;
 use crate::report::{PartnerReport, Report};
 use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, TransferredObjectId};
-use crate::words::{class_name, list};
 
 const COLUMNS: &[&str] = &[
     "time",

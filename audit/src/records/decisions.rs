@@ -12,11 +12,11 @@ use cresset_protocol::object::publish_share::PublishShare;
 use super::{IndexedLeaf, RecordChecker};
 use crate::attachments::FetchRecord;
 use crate::facts::CheckedDecisionTable;
+use crate::formatting::{format_name, plain};
 use crate::matching::MatchSummary;
 use crate::release::{ReleaseEvaluation, judge};
 use crate::tiles::TreeBuilder;
 use crate::views::OpenRelease;
-use crate::words::{format_name, plain};
 
 impl RecordChecker<'_, '_> {
     /// Checks a RELEASE record, which is a hub's decision to share an object, by evaluating its policy again.

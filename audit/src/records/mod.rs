@@ -34,13 +34,13 @@ use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
+use crate::formatting::{format_error, plain};
 use crate::policy::PolicyTracker;
 use crate::silence::SilenceDetector;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
-use crate::words::{format_error, plain};
 
 /// A hub's logged statement that it received and decrypted what a leaf of another log published.
 pub(crate) struct Receipt {

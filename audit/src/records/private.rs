@@ -9,10 +9,10 @@ use cresset_protocol::log::record::{AuditPart, Opening};
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::bundle::{AUDIT_FRAME_BYTES, BundleReadError};
+use crate::formatting::format_error;
 use crate::signature::VerifiedBundleSignature;
 use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
-use crate::words::format_error;
 
 impl RecordChecker<'_, '_> {
     /// Verifies that `opening` is the private record that the leaf commits to, and then checks its content.

@@ -10,9 +10,9 @@ use cresset_protocol::log::record::Opening;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::bundle::BundleReadError;
+use crate::formatting::format_error;
 use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
-use crate::words::format_error;
 
 impl RecordChecker<'_, '_> {
     /// Decodes a public record, and checks it against the roster chain and the other logs.

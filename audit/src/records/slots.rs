@@ -10,9 +10,9 @@ use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotShare, SlotStat
 use super::{IndexedLeaf, Receipt, RecordChecker};
 use crate::departure::DepartureDeclaration;
 use crate::facts::LeafEventKind;
+use crate::formatting::plain;
 use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
-use crate::words::plain;
 
 impl RecordChecker<'_, '_> {
     pub(super) fn slot(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {

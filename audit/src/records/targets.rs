@@ -9,11 +9,11 @@ use cresset_protocol::log::slot::LeafRef;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::facts::LeafEventKind;
+use crate::formatting::plain;
 use crate::journey::JourneyStep;
 use crate::membership::log_entry;
 use crate::tiles::{ReplayedTree, TreeBuilder};
 use crate::verdict::Verdict;
-use crate::words::plain;
 
 impl RecordChecker<'_, '_> {
     /// Checks that a WITHDRAW record refers to an earlier leaf of this hub, and adds it to that object's history.

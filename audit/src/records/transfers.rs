@@ -13,10 +13,10 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{IndexedLeaf, RecordChecker};
+use crate::formatting::{count, format_error, format_name};
 use crate::partners::{GRACE_SECONDS, TransferContext};
 use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, OriginProofStatus};
 use crate::verdict::Verdict;
-use crate::words::{count, format_error, format_name};
 
 impl RecordChecker<'_, '_> {
     /// Checks that the roster allowed a transfer file to another consortium, and records each item in it as an

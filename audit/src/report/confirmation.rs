@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::LogReport;
 use crate::anchor::ConfirmationTally;
 use crate::demand::ConfirmationRequirement;
-use crate::words::when;
+use crate::formatting::when;
 
 /// Sentences that describe the confirmation status. Command-line options in them are enclosed in backticks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

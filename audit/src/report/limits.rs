@@ -1,9 +1,9 @@
 //! The report's list of limitations: what a replay cannot prove.
 
 use super::{AuditLimitations, LogReport};
+use crate::formatting::{plain, when};
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
 use crate::request::{ReplayOptions, ReplayRequest};
-use crate::words::{plain, when};
 
 impl AuditLimitations {
     /// Lists what no replay can prove, followed by what limits this one.

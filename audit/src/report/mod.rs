@@ -18,6 +18,7 @@ use crate::alerts::AlertReport;
 use crate::bundle::Bundle;
 use crate::context::ReplayAccumulator;
 use crate::finding::{Finding, Findings};
+use crate::formatting::plain;
 use crate::journey::ObjectJourney;
 use crate::notices::Notice;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
@@ -27,7 +28,6 @@ use crate::signature::VerifiedBundleSignature;
 use crate::suspensions::{SuspensionReport, Suspensions};
 use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
-use crate::words::plain;
 
 pub use self::log::LogReport;
 pub use self::{AuditLimitations as Limits, ScopeSource as ChosenBy}; // former names

@@ -7,9 +7,9 @@ use cresset_protocol::ids::{LogId, ObjectUuid};
 use super::{LogReport, Report, RosterReport, ScopeSource};
 use crate::alerts::elapsed;
 use crate::finding::Finding;
+use crate::formatting::when;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
-use crate::words::when;
 
 impl Report {
     /// Renders the report as human-readable text.

@@ -6,8 +6,8 @@ use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde::Serialize;
 
+use crate::formatting::{count, thousands};
 use crate::transfers::{ExportedItem, OriginProofStatus, TransferLedger};
-use crate::words::{count, thousands};
 
 /// The limitations that the report states for transfers.
 pub(super) const LIMIT: &str = "A Transfer record names objects, but not which of their parts were sent. Only the importing hub marks an object as an \

@@ -18,11 +18,11 @@ use super::state::{FindingKind, Prerequisite, PrivateProgress, WatchedLog};
 use super::tree::StoredTree;
 use crate::bundle::AUDIT_FRAME_BYTES;
 use crate::finding::Findings;
+use crate::formatting::{count, format_error, plain};
 use crate::policy::PolicyTracker;
 use crate::records::history::{NO_GRANT, excess};
 use crate::release::judge;
 use crate::verdict::Verdict;
-use crate::words::{count, format_error, plain};
 
 /// Checks the private records that the bundle adds to `log`, and advances the log's progress past them.
 pub(super) fn check(

@@ -4,7 +4,7 @@ use std::io;
 
 use super::state::Prerequisite;
 use crate::bundle::BundleReadError;
-use crate::words::format_error;
+use crate::formatting::format_error;
 
 pub(super) enum IntakeError {
     /// The file is incomplete or damaged, which says nothing against its hub.

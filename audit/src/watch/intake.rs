@@ -19,9 +19,9 @@ use super::tree::StoredTree;
 use super::{decisions, logs};
 use crate::archive::TarBundle;
 use crate::bundle::Bundle;
+use crate::formatting::when;
 use crate::membership::log_entry;
 use crate::signature::VerifiedBundleSignature;
-use crate::words::when;
 
 /// How far a bundle may be dated ahead. One from the future would make every other log look silent.
 const CLOCK_SKEW_SECONDS_MAX: u64 = 300;

@@ -14,9 +14,9 @@ use super::error::{IntakeError, IntakeResult, invalid, require};
 use super::leaves::LogReader;
 use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
 use super::tree::{StoredTree, frontier_nodes};
+use crate::formatting::{duration, format_error, when};
 use crate::membership::{judge, log_entry};
 use crate::tiles::ReplayedTree;
-use crate::words::{duration, format_error, when};
 
 /// How long after its time stamp a checkpoint may still be with the token, and so be absent from an honest export.
 const SIGNING_SECONDS_MAX: u64 = 300;

@@ -11,9 +11,9 @@ use serde::Serialize;
 use super::logs::NewFindings;
 use super::state::{FindingKind, WatchState, WatchedLog};
 use crate::demand::QuorumFraction;
+use crate::formatting::{count, plain, when};
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
-use crate::words::{count, plain, when};
 
 /// Each kind's name, and the verdict whose exit code it gives. Worst first.
 const KINDS: [(FindingKind, &str, Option<Verdict>); 9] = [

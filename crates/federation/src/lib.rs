@@ -9,36 +9,36 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod blind;
+mod caching_verifier;
 mod cipher;
 mod contents;
 mod draft;
 mod error;
 mod heads;
+mod imported_share;
 mod inclusion;
-mod kept;
 mod key;
 pub mod limits;
 mod name;
 mod origin;
 mod partners;
 mod record;
-mod remembering;
 mod verify;
 
 pub use blind::{BlindWithdrawal, PublicationDigest};
+pub use caching_verifier::CachingVerifier;
 pub use cipher::DecryptingReader;
 pub use contents::FileNumberRange;
 pub use draft::{ClosedTransfer, DraftError, EncodedTransferRecord, LogState, TransferDraft, TransferHeader};
 pub use error::{DamagedFileError, FileError, FileErrorKind, ForeignFileError};
 pub use heads::{PartnerLogHead, PartnerLogHeads};
+pub use imported_share::{add_kept_share, kept_share};
 pub use inclusion::{LoggedLeaf, ProofError};
-pub use kept::{add_kept_share, kept_share};
 pub use key::{Fingerprint, KeyFileError, ReceiverKey, ReceiverKeyPair};
 pub use name::{file_name, is_file_name, partial_file_name};
 pub use origin::{OriginError, OriginProof, VerifiedOrigin};
 pub use partners::{BRIDGE_ROLE, Partner, PartnerLinkKind, Partners, PartnersError, TransferDenial};
 pub use record::{ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};
-pub use remembering::CachingVerifier;
 pub use verify::{ImportContext, SendingHub, Transfer, TransferredObject, verify, verify_plaintext};
 
 #[cfg(test)]

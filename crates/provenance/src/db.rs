@@ -3,16 +3,16 @@
 mod batch;
 mod chunk_rows;
 mod counts;
-mod damaged;
 mod embedded;
-mod held;
+mod file_repair;
 mod lock;
-mod moved;
+mod migration_marker;
 mod options;
 mod pieces;
 mod prefetch;
+mod problems;
 mod ranges;
-mod trouble;
+mod stored_bytes;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -28,17 +28,17 @@ pub(crate) use batch::{Batch, ChangePosition, next_number, next_numbers};
 pub(crate) use chunk_rows::ChunkUsage;
 use counts::Counters;
 pub use counts::StoreCounts;
-pub(crate) use damaged::{FileRepairOutcome, UnreadableRange, repair_db_files};
 use embedded::{RocksBackend, classify};
-pub(crate) use held::{StoredBytes, owner};
+pub(crate) use file_repair::{FileRepairOutcome, UnreadableRange, repair_db_files};
 pub(crate) use lock::StoreLock;
-pub(crate) use moved::{MOVE_KEY, MigrationMarker};
+pub(crate) use migration_marker::{MOVE_KEY, MigrationMarker};
 pub use options::StoreOptions;
 pub(crate) use pieces::{ChunkedId, PIECE_BYTES, PieceWriter, PiecesGuard, PiecesId, PiecesRef};
 pub use prefetch::Prefetch;
+pub use problems::StorageProblem;
+use problems::StorageProblemTracker;
 pub(crate) use ranges::{KeyRange, Rows};
-pub use trouble::StorageProblem;
-use trouble::StorageProblemTracker;
+pub(crate) use stored_bytes::{StoredBytes, owner};
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;

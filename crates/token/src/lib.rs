@@ -45,8 +45,8 @@ mod ec_point;
 mod health;
 mod kind;
 mod permits;
-mod release;
 mod settings;
+mod signature_check;
 mod software;
 
 pub use config::{FileConfig, KeyStoreConfig, Pkcs11Config, TokenSelector, open, open_isolated};

@@ -3,8 +3,8 @@
 mod blocklist;
 mod deadlines;
 mod environment;
-mod links;
 mod membership;
+mod misp;
 mod siem;
 mod storage;
 mod targets;
@@ -76,7 +76,7 @@ pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     // External systems. A running daemon reports on them itself.
     if let Some(status) = status {
         checks.extend(status.targets.iter().map(targets::check));
-        checks.extend(links::check(&client));
+        checks.extend(misp::check(&client));
         checks.extend(blocklist::check(&client));
     } else {
         checks.extend(config.siem.iter().map(siem::check));

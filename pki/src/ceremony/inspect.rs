@@ -5,16 +5,16 @@ use std::path::Path;
 use cresset_protocol::codec;
 use cresset_protocol::membership::spoken::read_consortium_id;
 
+use super::display;
 use super::plan::CeremonyPlan;
 use super::step::{STEP_BYTES_MAX, SignedCeremonyStep};
 use super::transcript::Transcript;
-use super::words;
 use crate::report::InspectResult;
 
 pub(crate) fn id(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(id) = read_consortium_id(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
     let mut lines = vec![format!("Consortium id {id}"), "  by telephone".to_owned()];
-    lines.extend(words::spoken(&id).iter().map(|groups| format!("    {groups}")));
+    lines.extend(display::spoken(&id).iter().map(|groups| format!("    {groups}")));
     Ok(Some(("consortium-id", lines)))
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn step(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(step) = codec::decode::<SignedCeremonyStep>(bytes, STEP_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = step.peek() else { return Ok(None) };
     let title = "Step of a ceremony (checked by the steps after it, and by `ceremony verify`)".to_owned();
-    Ok(Some(("ceremony-step", vec![title, format!("  {}", words::step(&body))])))
+    Ok(Some(("ceremony-step", vec![title, format!("  {}", display::step(&body))])))
 }
 
 /// Verifies a transcript and lists its steps.
@@ -43,6 +43,6 @@ pub(crate) fn transcript(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(transcript) = Transcript::from_bytes(bytes) else { return Ok(None) };
     let founded = transcript.verify()?;
     let mut lines = vec![format!("Transcript of the founding of {}; every step verifies", founded.draft.consortium())];
-    lines.extend(transcript.steps()?.iter().map(|step| format!("  {}", words::step(step))));
+    lines.extend(transcript.steps()?.iter().map(|step| format!("  {}", display::step(step))));
     Ok(Some(("ceremony-transcript", lines)))
 }

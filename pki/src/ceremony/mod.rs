@@ -4,6 +4,7 @@
 //! token. `found` runs all steps on one machine that has every token.
 
 mod arguments;
+mod display;
 mod folder;
 pub(crate) mod inspect;
 mod parts;
@@ -13,7 +14,6 @@ mod rounds;
 mod step;
 mod transcript;
 mod turns;
-mod words;
 
 use std::path::Path;
 
@@ -113,7 +113,7 @@ fn keys(arguments: &KeysArguments) -> Result<CommandReport> {
 fn draft(arguments: &DraftArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = turns::draft(&folder, &Keyholder::open(&arguments.root)?)?;
-    words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
+    display::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
     let line = format!(
         "Version 0 is written. Give {} to the officers, and compare root and id with what they see; then lock the token away.",
         path.display()
@@ -127,7 +127,7 @@ fn sign(arguments: &SignArguments) -> Result<CommandReport> {
     let draft = folder.drafted()?;
     let holder = Keyholder::open(&arguments.officer)?;
     crate::officer::check_is_among_officers(&holder, &draft.body.officers)?;
-    words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    display::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     consent::ask(SIGN_QUESTION, arguments.yes)?;
     let path = turns::signature(&folder, &draft, &holder)?;
     Ok(status(&folder, &format!("Signed. Give {} to the others.", path.display())))
@@ -161,11 +161,11 @@ fn finish(folder: &CeremonyDirectory) -> Result<CommandReport> {
     files::write(&path_of(ISSUING_FILE), to_pem(&[&ceremony.draft.issuing])?.as_bytes())?;
     files::write(&path_of(ROSTER_FILE), &ceremony.chain.to_file().to_bytes())?;
     files::write(&path_of(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(&transcript))?;
-    files::write(&path_of(PAGE_FILE), words::page(&ceremony).as_bytes())?;
+    files::write(&path_of(PAGE_FILE), display::page(&ceremony).as_bytes())?;
     // Written last, because this file marks the ceremony as finished.
     files::write(&path_of(ID_FILE), format!("{consortium}\n").as_bytes())?;
 
-    let mut lines = vec![format!("Founded {}", words::draft(&ceremony.draft).join("\n"))];
+    let mut lines = vec![format!("Founded {}", display::draft(&ceremony.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
     if folder.plan.renewal.is_none() {
         lines.push(format!("warning: {NO_RENEWAL_WARNING}"));
@@ -182,8 +182,8 @@ fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     let transcript = Transcript::from_bytes(&files::read(&arguments.transcript, TRANSCRIPT_BYTES_MAX)?)?;
     let founded = transcript.verify()?;
     let found = founded.draft.consortium();
-    let mut lines: Vec<_> = transcript.steps()?.iter().map(words::step).collect();
-    lines.push(format!("Every step verifies. Transcript {}", words::head(&founded.head)));
+    let mut lines: Vec<_> = transcript.steps()?.iter().map(display::step).collect();
+    lines.push(format!("Every step verifies. Transcript {}", display::head(&founded.head)));
     match &arguments.consortium {
         Some(text) => {
             membership::check_consortium(&membership::parse_id(text)?, &found)?;
@@ -197,8 +197,8 @@ fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
 fn id(arguments: &IdArguments) -> Result<CommandReport> {
     let id = membership::parse_id(&arguments.consortium)?;
     let mut lines = vec![id.to_string(), String::new()];
-    lines.extend(words::spoken(&id));
-    lines.extend(words::qr_code(&id, words::QrBackground::Terminal));
+    lines.extend(display::spoken(&id));
+    lines.extend(display::qr_code(&id, display::QrBackground::Terminal));
     Ok(CommandReport::new(lines, json!({ "consortium": id.to_string(), "spoken": spoken_groups(&id) })))
 }
 
@@ -208,7 +208,7 @@ fn to_json(founded: &CompletedCeremony, place: &Path) -> serde_json::Value {
         "consortium": founded.draft.consortium().to_string(), "name": body.name,
         "root_certificate_sha256": data_encoding::HEXLOWER.encode(&body.root_certificate),
         "officers": body.officers.iter().map(|officer| &officer.role).collect::<Vec<_>>(), "quorum": body.quorum,
-        "issued": clock::words(body.issued), "expires": body.expires.0, "transcript": words::head(&founded.head),
+        "issued": clock::words(body.issued), "expires": body.expires.0, "transcript": display::head(&founded.head),
         "directory": place,
     })
 }

@@ -6,7 +6,7 @@ use cresset_protocol::ids::ConsortiumId;
 
 use super::folder::{CeremonyDirectory, CeremonyRound, PLAN_FILE};
 use super::plan::{ISSUING, ROOT};
-use super::{ID_FILE, SIGN_QUESTION, turns, words};
+use super::{ID_FILE, SIGN_QUESTION, display, turns};
 use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::{consent, files};
@@ -59,7 +59,7 @@ pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<V
 fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
     turns::issuing_key(folder, holder)?;
     if has_reached(folder, CeremonyRound::Signature) {
-        words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
+        display::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
         eprintln!("This certifies your key. The officers must see the same.");
     }
     Ok(())
@@ -69,7 +69,7 @@ fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> 
     turns::draft(folder, holder)?;
 
     let draft = folder.drafted()?;
-    words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    display::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     eprintln!("Compare this with what the officers see before they sign. Then lock the root's token away.");
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())
 }
@@ -82,7 +82,7 @@ fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<(
 
     let draft = folder.drafted()?;
     crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
-    words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    display::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     if consent::agrees(SIGN_QUESTION) {
         turns::signature(folder, &draft, holder)?;
     }

@@ -16,7 +16,7 @@ use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_FRAME_BYTES_MAX};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-use super::callers::{ConnectionLimitListener, PER_SOURCE_MAX};
+use super::connection_limits::{ConnectionLimitListener, PER_SOURCE_MAX};
 use super::service::IssuingService;
 use crate::error::{PkiError, Result};
 

@@ -11,7 +11,7 @@ use crate::authority::{AuthorityKey, ROOT_KEY, issuing_certificate, root_certifi
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
-use crate::newest;
+use crate::rollback;
 
 /// How long the officers have to propose a handover.
 const HANDOVER_DAYS: u64 = 30;
@@ -47,7 +47,7 @@ pub(crate) fn sign(
     old: CaCertificates,
     new: CaCertificates,
 ) -> Result<RootHandover> {
-    newest::check(holder, chain)?;
+    rollback::check(holder, chain)?;
     if held_key(holder)? != Some(key_of(&old.root)?) {
         return Err(PkiError::WrongAuthority("root"));
     }

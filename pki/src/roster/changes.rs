@@ -16,7 +16,7 @@ use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use super::partners::last_moment;
-use super::{extensions, recall};
+use super::{extensions, withdrawal_warnings};
 use crate::clock;
 use crate::report::short_hex;
 use crate::request::custody;
@@ -44,7 +44,7 @@ pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> V
     let before = chain.effective();
     let partners = Partners::of(bytes).unwrap_or_default();
     let mut lines = changes(&before, new, bytes);
-    lines.extend(recall::warnings_about_replaced_hubs(chain, &partners, new));
+    lines.extend(withdrawal_warnings::warnings_about_replaced_hubs(chain, &partners, new));
 
     let listed = Partners::of_roster(&before).unwrap_or_default();
     let agreed = Partners::of_chain(chain).unwrap_or_default();
@@ -168,7 +168,7 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
 
     let removed = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
     lines.extend(removed.map(|partner| format!("- partner {}", partner.name)));
-    lines.extend(old.all().iter().filter_map(|old_partner| recall::warning(old_partner, &new, body)));
+    lines.extend(old.all().iter().filter_map(|old_partner| withdrawal_warnings::warning(old_partner, &new, body)));
     lines
 }
 

@@ -18,7 +18,7 @@ use crate::error::{PkiError, Result};
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::{clock, consent, files, membership, newest, packet, root};
+use crate::{clock, consent, files, membership, packet, rollback, root};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
@@ -33,7 +33,7 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     let digest = roster_digest(&bytes);
 
     let holder = Keyholder::open(&arguments.root)?;
-    newest::check(&holder, &chain)?;
+    rollback::check(&holder, &chain)?;
     sign::show(&body, digest, &changes::proposed(&chain, &body, &bytes));
     consent::ask("Sign this version with the root key?", arguments.yes)?;
 

@@ -11,12 +11,12 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
 use super::arguments::{GroupChanges, GroupsArguments};
-use super::opened::GroupDescription;
+use super::group_review::GroupDescription;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::request::split_pair;
-use crate::{clock, encryption_key, membership, newest, officer};
+use crate::{clock, encryption_key, membership, officer, rollback};
 
 /// Decrypted group documents.
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
@@ -26,7 +26,7 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
-    newest::check(&holder, &chain)?;
+    rollback::check(&holder, &chain)?;
     let documents = open_all(&roster, &holder)?;
 
     let mut lines = vec![format!("{} sharing groups in version {}", documents.len(), roster.version())];

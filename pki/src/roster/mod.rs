@@ -3,33 +3,33 @@
 mod arguments;
 mod assemble;
 mod changes;
+mod display;
 mod endorse;
 pub(crate) mod extensions;
+mod group_review;
 mod groups;
 mod history;
+mod hub_settings;
 mod hubs;
 pub(crate) mod inspect;
 mod next;
 mod officers;
-mod opened;
 mod partners;
-mod place;
-mod recall;
 mod show;
 mod sign;
 mod suspended;
-mod words;
+mod withdrawal_warnings;
 
 use std::path::Path;
 
 pub(crate) use arguments::{LIFE_DAYS, RosterCommand};
 pub(crate) use changes::officer_words;
+pub(crate) use display::describe;
 pub(crate) use extensions::encode_next;
 pub(crate) use next::{draft, encrypt_groups};
 pub(crate) use show::to_json;
 pub(crate) use sign::present;
 pub(crate) use suspended::SuspendedHubs;
-pub(crate) use words::describe;
 
 use crate::error::Result;
 use crate::report::CommandReport;

@@ -25,7 +25,7 @@ use serde_json::json;
 use super::arguments::{GroupChanges, NextArguments};
 use super::hubs::find;
 use super::inspect::destruction_words;
-use super::{changes, extensions, groups, officers, place};
+use super::{changes, extensions, groups, hub_settings, officers};
 use crate::applicant::Applicant;
 use crate::clock;
 use crate::error::{PkiError, Result};
@@ -93,7 +93,7 @@ fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArg
     set_status(body, &arguments.reinstate, HubStatus::Active)?;
     set_status(body, &arguments.remove, HubStatus::Removed)?;
     remove_associates(body, &arguments.remove_associate)?;
-    place::change(body, arguments)?;
+    hub_settings::change(body, arguments)?;
 
     // Settings of the whole consortium.
     body.exceptions.extend(arguments.exception.iter().cloned());

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::arguments::{MembersArguments, ShowArguments, VerifyArguments};
 use super::suspended::SuspendedHubs;
-use super::{partners, words};
+use super::{display, partners};
 use crate::error::Result;
 use crate::report::CommandReport;
 use crate::{clock, files, membership};
@@ -19,7 +19,7 @@ pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Res
     let chain = open(&arguments.chain)?;
     let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
     let suspended = SuspendedHubs::find(&chain, &arguments.suspension, &folders)?;
-    let mut lines = words::describe(&chain, &suspended, clock::now());
+    let mut lines = display::describe(&chain, &suspended, clock::now());
     if arguments.chain.consortium.is_none() {
         lines.push("  note: internally consistent; pass --consortium to verify that it is yours".to_owned());
     }
@@ -49,7 +49,7 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
         lines.push(format!("ok  version {:>4}  {}  {}", roster.version(), roster.digest(), signed_by(roster)));
     }
     let current = chain.current();
-    let word = words::validity_word(current.validity(clock::now()));
+    let word = display::validity_word(current.validity(clock::now()));
     lines.push(format!("The chain verifies; version {} is {word}.", current.version()));
     Ok(CommandReport::new(lines, to_json(&chain, &SuspendedHubs::default(), clock::now())))
 }
@@ -71,7 +71,7 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixS
         "digest": roster.digest().to_string(),
         "issued": body.issued.0,
         "expires": body.expires.0,
-        "validity": words::validity_word(roster.validity(now)),
+        "validity": display::validity_word(roster.validity(now)),
         "quorum": body.quorum,
         "wire_version": body.versions.min,
         "officers": officers,

@@ -10,11 +10,11 @@ use serde_json::json;
 
 use super::arguments::SignArguments;
 use super::changes;
-use super::opened::{self, GroupChangeReview};
+use super::group_review::{self, GroupChangeReview};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::{clock, consent, encryption_key, files, membership, newest, officer, packet};
+use crate::{clock, consent, encryption_key, files, membership, officer, packet, rollback};
 
 /// A proposal as it was shown to the officer.
 pub(crate) struct ReviewedProposal {
@@ -33,7 +33,7 @@ pub(crate) fn present(
 ) -> Result<ReviewedProposal> {
     // While a roster conflict is unresolved, the officers of the preceding version decide.
     let prev = chain.effective();
-    newest::check(holder, chain)?;
+    rollback::check(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
     crate::root::review::check_proposal(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
@@ -102,5 +102,5 @@ fn opened_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }
-    opened::open_changed(prev, body, holder.role()?, &encryption_key::open(holder)?)
+    group_review::open_changed(prev, body, holder.role()?, &encryption_key::open(holder)?)
 }

@@ -18,7 +18,7 @@ use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::review::EvidenceDocument;
-use crate::{clock, files, newest};
+use crate::{clock, files, rollback};
 
 #[derive(Debug, Args)]
 pub(crate) struct ContinueArguments {
@@ -95,7 +95,7 @@ pub(super) fn accept(
         && workdir.role == ISSUING
     {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
-        newest::check(holder, &state.chain)?;
+        rollback::check(holder, &state.chain)?;
     }
 
     input.store(workdir)?;

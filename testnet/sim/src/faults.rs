@@ -12,9 +12,9 @@ use super::archive::BranchNo;
 use super::crash::CrashPoint;
 use super::disk::{Disk, JournaledValue};
 use super::event::{Event, Millis};
-use super::fact::HubObservation;
 use super::founding::{self, HubNo};
 use super::liar::{MaliciousBehaviour, MaliciousHub};
+use super::observation::HubObservation;
 use super::world::{SimIntervention, World};
 
 impl SimIntervention {

@@ -2,9 +2,9 @@
 //!
 //! A hub mutates only its own state. `World` collects its outgoing messages and reports.
 
-mod keeping;
+mod evidence;
 mod mirroring;
-mod testifying;
+mod own_log;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::writer::WriterTime;
 use cresset_protocol::sync::engine::{MirrorState, SyncEngine, SyncEngineInput};
 
+use super::advertised_heads::AdvertisedHeads;
 use super::archive::BranchNo;
 use super::crash::CrashPoint;
 use super::disk::{Disk, JournaledValue, OwnLog};
+use super::environment::SimEnvironment;
 use super::event::{BootNumber, Event, Gossip, Millis, ScheduledEvent, SimEventQueue, SimMessage};
-use super::fact::HubObservation;
 use super::founding::HubNo;
-use super::holdings::AdvertisedHeads;
+use super::heartbeat::{SimHeartbeat, private_entry};
 use super::liar::MaliciousHub;
 use super::log_writer::LogWriter;
 use super::network_card::NetworkCard;
-use super::pulse::{SimHeartbeat, private_entry};
+use super::observation::HubObservation;
 use super::random::SeededRandom;
 use super::recovery::Recovery;
 use super::signature::KeyedHash;
-use super::surroundings::SimEnvironment;
 
 /// Simulated POSIX time at the beginning.
 const EPOCH_S: u64 = 1_800_000_000;

@@ -8,9 +8,9 @@ use cresset_protocol::log::merkle::Frontier;
 use super::archive::ReleasedHead;
 use super::event::{Gossip, SimMessage};
 use super::founding::HubNo;
+use super::heartbeat::private_entry;
 use super::log_writer::SignedFlush;
 use super::network_card::NetworkCard;
-use super::pulse::private_entry;
 use super::random::SeededRandom;
 use super::signature::sign;
 

@@ -5,38 +5,38 @@
 //!
 //! Internal to `cresset-testnet`. It is a crate of its own because it needs optimising and the scenarios do not.
 
+mod advertised_heads;
 mod archive;
 mod campaign;
 pub mod command;
 mod crash;
 mod disk;
+mod environment;
 mod event;
-mod fact;
+mod failure_rates;
 mod faults;
 mod founding;
-mod holdings;
+mod heartbeat;
 mod hub;
-mod judge;
-mod kept;
+mod invariants;
 mod liar;
 mod links;
 mod log_writer;
 mod network_card;
+mod observation;
 mod outcome;
 mod plan;
-mod pulse;
 pub mod random;
 mod recovery;
+mod regression_seeds;
 mod signature;
-mod surroundings;
-mod weather;
 mod world;
 
 pub(crate) use campaign::{FailedSeed, StopCondition, run as run_seeds};
-pub(crate) use kept::plans as kept_plans;
 pub(crate) use outcome::{SHOWN_DEFAULT, SimulationStats};
 pub(crate) use plan::{InjectedBug, SimulationPlan};
 pub use random::SeededRandom;
+pub(crate) use regression_seeds::plans as kept_plans;
 pub(crate) use world::World;
 
 #[cfg(test)]

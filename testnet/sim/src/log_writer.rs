@@ -19,14 +19,14 @@ use cresset_protocol::log::writer::{
 use super::archive::{BranchNo, ReleasedHead};
 use super::crash::{CrashPoint, CrashTiming, CrashableCommand, command_of};
 use super::disk::{FlushedBatch, JournaledValue, OwnLog, QueuedLeaves};
+use super::environment::SimEnvironment;
 use super::event::{BootNumber, Event, Millis};
-use super::fact::HubObservation;
 use super::founding::HubNo;
+use super::heartbeat::HeartbeatLeaf;
+use super::observation::HubObservation;
 use super::plan::InjectedBug;
-use super::pulse::HeartbeatLeaf;
 use super::random::SeededRandom;
 use super::signature::{KeyedHash, sign};
-use super::surroundings::SimEnvironment;
 
 /// The hub state that a writer may access.
 pub(super) struct SimWriterContext<'a> {

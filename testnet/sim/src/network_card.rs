@@ -6,10 +6,10 @@ use std::sync::Arc;
 use cresset_protocol::sync::engine::MessageId;
 use sha2::{Digest, Sha256};
 
+use super::environment::SimEnvironment;
 use super::event::{Event, Gossip, Millis, ScheduledEvent, SimMessage};
 use super::founding::HubNo;
 use super::random::SeededRandom;
-use super::surroundings::SimEnvironment;
 
 /// Additional delay of a request or answer whose packets were lost: the connection sends them again.
 const RESENT_MS: Millis = 400;

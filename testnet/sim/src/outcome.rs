@@ -9,8 +9,8 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::event::Millis;
-use super::fact::HubObservation;
 use super::founding::HubNo;
+use super::observation::HubObservation;
 
 /// Lines of the trace that a failure shows unless told otherwise.
 pub(crate) const SHOWN_DEFAULT: usize = 60;

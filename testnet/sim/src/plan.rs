@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::event::Millis;
+use super::failure_rates::FailureRates;
 use super::random::SeededRandom;
-use super::weather::FailureRates;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SimulationPlan {

@@ -8,17 +8,17 @@ use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterato
 
 use super::archive::BranchNo;
 use super::disk::Disk;
+use super::environment::SimEnvironment;
 use super::event::{Event, Millis};
-use super::fact::HubObservation;
 use super::founding::{self, HubNo};
 use super::hub::Hub;
-use super::judge::InvariantChecker;
+use super::invariants::InvariantChecker;
 use super::liar::MaliciousBehaviour;
 use super::links::LATENCY_MIN_MS;
+use super::observation::HubObservation;
 use super::outcome::{InvariantViolation, SHOWN_DEFAULT, SimulationFailure, SimulationStats, Trace};
 use super::plan::SimulationPlan;
 use super::random::SeededRandom;
-use super::surroundings::SimEnvironment;
 
 const PART: u64 = 0x0077_6f72_6c64;
 /// Interval between convergence checks.

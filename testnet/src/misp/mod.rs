@@ -2,11 +2,11 @@
 //!
 //! It ignores markings, but models distribution, ownership and versions, which decide whether a ring of servers stops looping.
 
-mod answers;
 pub(crate) mod client;
 mod neighbour;
+mod routes;
 mod server;
-mod shelf;
+mod store;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -28,7 +28,7 @@ use crate::fixture::uuid_of;
 use crate::topology::HubSite;
 pub(crate) use server::MockMispServer;
 use server::{HUB, NEIGHBOUR};
-use shelf::MockMispStore;
+use store::MockMispStore;
 
 const BODY_BYTES_MAX: usize = 128 << 20;
 
@@ -97,7 +97,7 @@ impl MockMispServer {
         // The listener registers with the runtime that it is made in.
         let _inside = runtime.enter();
         let server = axum_server::from_tcp_rustls(socket, RustlsConfig::from_config(tls.into()))?;
-        let routes = answers::routes(misp.clone()).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        let routes = routes::routes(misp.clone()).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         runtime.spawn(server.serve(routes.into_make_service()));
         Ok(misp)
     }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustls::pki_types::CertificateDer;
 
-use super::shelf::MockMispStore;
+use super::store::MockMispStore;
 
 /// Names of the callers, each of which has an API key.
 pub(super) const HUB: &str = "hub";

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use cresset_sim::SeededRandom;
 
 use self::summary::DemoSummary;
-use super::{formats, handshake, release_words};
+use super::{formats, handshake, release_report};
 use crate::answers::PublishedObject;
 use crate::audit;
 use crate::crash::{self, KillPoint};
@@ -144,7 +144,7 @@ impl FirstLightDemo<'_, '_> {
              Estonia by name, and to the working group of Austria and Luxembourg.",
             object.units
         ));
-        release_words::tell(self.story, &object, &|country| self.name(country));
+        release_report::tell(self.story, &object, &|country| self.name(country));
 
         if !object.views.is_empty() || object.release.is_some() {
             bail!("a dry run released something");

@@ -15,7 +15,7 @@ use crate::hub::Hub;
 use crate::logged::logged;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, run as run_program};
-use crate::scenario::way_back;
+use crate::scenario::fork_recovery;
 use crate::story::StepReporter;
 use crate::token;
 use crate::topology::{HubSite, Topology};
@@ -227,7 +227,7 @@ fn come_back(
 ) -> Result<()> {
     let honest: Vec<usize> = honest(network).collect();
     network.stop(network.hubs().count() - 1)?;
-    let recovery = way_back::by_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
+    let recovery = fork_recovery::by_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
 
     let (uuid, file) = fixture::write_small(&topology.root, "event-of-the-next-generation")?;
     network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;

@@ -2,10 +2,10 @@
 //! another hub intact.
 
 mod clients;
-mod described;
 mod intelmq;
-mod odd_events;
+mod invalid_events;
 mod round_trip;
+mod schemathesis;
 mod sightings;
 mod stix;
 mod writes;
@@ -97,7 +97,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     }
     if let Some(python) = python(SCHEMATHESIS) {
         story.step("Schemathesis tests the API against its OpenAPI description", || {
-            described::call(&story, &python, &luxembourg, directory)
+            schemathesis::call(&story, &python, &luxembourg, directory)
         })?;
     }
 
@@ -116,7 +116,7 @@ fn run_pymisp_steps(
     story.step("PyMISP works on events, and a server pushes some", || writes::tell(story, client, austria))?;
     story.step("PyMISP reports sightings", || sightings::tell(story, client, austria, &events.layered))?;
     story.step("Events from many tools survive a round trip", || round_trip::compare(story, client, austria))?;
-    story.step("PyMISP loads events with invalid fields", || odd_events::load(story, client, austria))
+    story.step("PyMISP loads events with invalid fields", || invalid_events::load(story, client, austria))
 }
 
 /// Publishes the events that the clients will read, and waits until Luxembourg has them all.

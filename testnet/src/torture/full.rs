@@ -15,7 +15,7 @@ use super::device::{self, MountedImage};
 use super::journal::Journal;
 use super::replica::{self, Replica};
 use super::subject::HubUnderTest;
-use super::{Plan, dice, needs};
+use super::{Plan, dice, prerequisites};
 use crate::answers::Log;
 use crate::story::StepReporter;
 
@@ -47,7 +47,7 @@ struct Round {
 
 /// Fills the hub's disk, over and over.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    if !needs::met("full", &device::TOOLS)? {
+    if !prerequisites::met("full", &device::TOOLS)? {
         return Ok(());
     }
 

@@ -14,7 +14,7 @@ use super::journal::Journal;
 use super::replica::Replica;
 use super::subject::HubUnderTest;
 use super::write_log::{BLOCK, Blocks, UnflushedWriteOutcome, WriteLog};
-use super::{Plan, dice, needs};
+use super::{Plan, dice, prerequisites};
 use crate::story::StepReporter;
 
 /// The hub's disk: what it writes, and the 64 MiB that it keeps free.
@@ -36,7 +36,7 @@ struct Round {
 
 /// Cuts the power at seeded moments of one recorded run.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    if !needs::met("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
+    if !prerequisites::met("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
         return Ok(());
     }
 

@@ -23,13 +23,13 @@ mod feature;
 mod fetch;
 mod file;
 mod https;
+mod maintenance;
 pub mod pages;
 mod serve;
 mod service;
 mod status;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 mod upload;
 mod workers;
 mod writer;

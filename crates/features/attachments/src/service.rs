@@ -22,9 +22,9 @@ use crate::context::AttachmentContext;
 use crate::directory::FileStage;
 use crate::download::OpenedAttachment;
 use crate::fetch::FetchManager;
+use crate::maintenance::AttachmentMaintenance;
 use crate::serve::AttachmentServer;
 use crate::status::{Attachment, AttachmentMetrics, AttachmentSelection, ContentAvailability, ContentDamage};
-use crate::upkeep::AttachmentMaintenance;
 use crate::upload::UploadService;
 
 /// The attachment service. A process must have only one, and must [run](HubFeature::run) it to fetch, serve and erase content.

@@ -13,11 +13,11 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
+use crate::asset_index::ObjectAssetIndex;
 use crate::hosts::{HostRow, HostsExtract};
 use crate::item::{ObjectHead, ReasonVisibility, marked};
 use crate::reason::AssetMatchReason;
 use crate::service::ConcernService;
-use crate::subjects::ObjectAssetIndex;
 use crate::views::{ObjectViewCache, Reasons};
 
 /// The enabled accounts that an object concerns, sorted by severity and then by organisation.

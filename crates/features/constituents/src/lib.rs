@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod advisory;
+mod asset_index;
 mod audience;
 mod candidates;
 pub mod commands;
@@ -26,7 +27,6 @@ mod preview;
 mod product;
 mod reason;
 mod service;
-mod subjects;
 #[cfg(test)]
 mod tests;
 mod views;

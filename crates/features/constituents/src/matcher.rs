@@ -7,9 +7,9 @@ use cresset_hub::access::AccountId;
 use cresset_interop::assets::{AddressRange, Asset};
 
 use crate::advisory::Advisory;
+use crate::asset_index::{HostSortKey, ObjectAssetIndex};
 use crate::exploited::{ExploitedProduct, ExploitedProducts};
 use crate::product::RegisteredProduct;
-use crate::subjects::{HostSortKey, ObjectAssetIndex};
 
 /// The assets of all enabled accounts.
 #[derive(Default)]

@@ -13,11 +13,11 @@ use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_provenance::StoreError;
 
+use crate::asset_index::ObjectAssetIndex;
 use crate::exploited::ExploitedProducts;
 use crate::hosts::HostsExtract;
 use crate::product::RegisteredProduct;
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
-use crate::subjects::ObjectAssetIndex;
 
 /// The kind of output that policy is asked to allow for constituents' feeds and notifications.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise);

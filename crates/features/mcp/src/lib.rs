@@ -9,11 +9,11 @@ mod arguments;
 mod cases;
 mod error;
 mod gateway;
-mod reading;
 mod response;
 mod server;
 #[cfg(test)]
 mod tests;
 mod tools;
+mod unit_pages;
 
 pub use gateway::McpGateway;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::ToolParameterType::{Choice, Count, Text, Texts};
 use crate::arguments::{ToolArguments, ToolParameter, ToolParameterType, optional, required, schema};
-use crate::reading;
+use crate::unit_pages;
 
 /// Default number of objects in a result.
 const LISTED: usize = 10;
@@ -211,7 +211,7 @@ fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolAr
     let id = id.map_err(|_| QueryError::expected("uuid", &uuid, "the UUID of an object"))?;
     let Some(view) = reader.get(&id)? else { return Ok(None) };
     let object = ObjectRow::of_view(context, &view).with_origin(reader, view.handle(), view.grant())?;
-    Ok(Some(json!(reading::page(context, &view, object, arguments.text("cursor").as_deref())?)))
+    Ok(Some(json!(unit_pages::page(context, &view, object, arguments.text("cursor").as_deref())?)))
 }
 
 fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {

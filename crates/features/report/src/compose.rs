@@ -11,7 +11,7 @@ use cresset_ui::text;
 
 use crate::activity::DailyCount;
 use crate::bursts::Bursts;
-use crate::comparison::PeriodCorrelation;
+use crate::correlation::PeriodCorrelation;
 use crate::developments::{COMPARED_MAX, REPORT_FORMATS, reports, warnings};
 use crate::draft::{Draft, DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::entries::{EntryCollector, EntryKind, NewEntry};

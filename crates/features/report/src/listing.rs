@@ -8,7 +8,7 @@ use cresset_interop::alert::tlp_label;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
-use crate::activity::fact::ObjectStats;
+use crate::activity::object_stats::ObjectStats;
 use crate::activity::{ActivitySnapshot, HubCountries};
 use crate::selection::ActivitySelection;
 

@@ -12,7 +12,7 @@ use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
-use crate::activity::fact::ObjectStats;
+use crate::activity::object_stats::ObjectStats;
 use crate::activity::postings::Posting;
 use crate::activity::term::ActivityTermKey;
 use crate::activity::{ActivitySnapshot, CountedObject, HubCountries};

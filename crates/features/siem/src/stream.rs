@@ -16,8 +16,8 @@ use crate::config::SiemConfig;
 use crate::error::SiemError;
 use crate::ledger::{ObjectDeliveryState, StreamLedger, StreamProgress};
 use crate::record::{DeliveryStamp, SiemRecord};
+use crate::selector::{IndicatorSelector, ObjectSyncPlan};
 use crate::sink::SiemSink;
-use crate::source::{IndicatorSelector, ObjectSyncPlan};
 use crate::status::SharedStreamStatus;
 use crate::sweep::{ChangeExtent, SweepScheduler};
 

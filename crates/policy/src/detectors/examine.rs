@@ -6,12 +6,12 @@ use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::Schema;
 
-use super::answers::RoleTags;
-use super::cut::{MarkedUnit, UnitSplitter};
-use super::known::KnownRoles;
-use super::look::RoleDetector;
+use super::known_roles::KnownRoles;
 use super::repeats::RestrictedValues;
-use super::{DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, information, refuse_classified};
+use super::role_detector::RoleDetector;
+use super::role_tags::RoleTags;
+use super::split::{MarkedUnit, UnitSplitter};
+use super::{DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, object_kind, refuse_classified};
 
 impl Detectors {
     /// Marks the units of a newly parsed object, splits off fields that need a stricter marking, and adds coarser forms of
@@ -25,7 +25,7 @@ impl Detectors {
         object: &mut CtiObject,
     ) -> Result<RepeatedValueReport, DetectorError> {
         refuse_classified(&object.units)?;
-        object.kind = information::kind_of(schema, object, &self.sources);
+        object.kind = object_kind::kind_of(schema, object, &self.sources);
 
         // A unit can depend on any other, so first gather what the whole object says about its values.
         let known = KnownRoles::of(schema, &object.units);

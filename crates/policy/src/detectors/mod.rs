@@ -8,26 +8,26 @@
 //!
 //! Detectors are pure functions, and their cost depends only on the object's size.
 
-mod answers;
 mod classified;
 mod coarser;
-mod cut;
 mod examine;
 mod field;
 mod findings;
 mod impersonal;
-mod information;
 mod internal;
 mod ipv6;
-mod known;
-mod look;
+mod known_roles;
 mod mailbox;
 mod names;
 mod networks;
+mod object_kind;
 mod phrases;
 mod pseudonym;
 mod repeats;
 mod restriction;
+mod role_detector;
+mod role_tags;
+mod split;
 mod text;
 mod values;
 mod victims;
@@ -36,13 +36,13 @@ use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
 pub use crate::misp_defaults::{findings, stated_kind};
-pub use answers::answering_element;
 pub use classified::ClassificationAuthority;
 pub use findings::findings_in;
-pub use information::{NationalSources, stated_kind_in};
 pub use internal::{InternalAssetError, InternalAssets};
 pub use networks::{NetworkTable, NetworkTableError};
+pub use object_kind::{NationalSources, stated_kind_in};
 pub use pseudonym::PseudonymKey;
+pub use role_tags::answering_element;
 pub use victims::Victims;
 
 use field::name;

@@ -10,7 +10,7 @@ use data_encoding::BASE64_MIME;
 
 use super::field::{identifier, scalar_text};
 use super::ipv6;
-use super::known::KnownRoles;
+use super::known_roles::KnownRoles;
 use super::phrases::{Phrase, PhraseIndex};
 use super::restriction::Restriction;
 use super::text::readings;

@@ -9,7 +9,7 @@ use thiserror::Error;
 use super::approval::{Approval, ApprovalError, agreement};
 use super::chain::RosterChain;
 use super::enrolment::VettingEvidence;
-use super::proof::check_age;
+use super::request_checks::check_age;
 use super::roster::RosterBody;
 pub use super::roster::{Associate, AssociateRole};
 use super::rules::{RosterBodyError, check_new_encryption_key};

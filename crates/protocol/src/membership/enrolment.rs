@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::digest::p384_spki_digest;
-use super::proof::{self, RequestAgeError, check_possession};
+use super::request_checks::{self, RequestAgeError, check_possession};
 use super::roster::{EncryptionKeyEntry, Endpoint, HubEntry, HubStatus, LogEntry, PqCustody};
 use super::rules::{RosterBodyError, check_new_keys, check_newcomer};
 use super::snapshot::VerifiedRoster;
@@ -302,7 +302,7 @@ fn request_digest(body: &[u8]) -> [u8; 32] {
 }
 
 fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), EnrolmentError> {
-    proof::check_age(created, now).map_err(|error| match error {
+    request_checks::check_age(created, now).map_err(|error| match error {
         RequestAgeError::Expired => EnrolmentError::Expired,
         RequestAgeError::FromTheFuture => EnrolmentError::FromTheFuture,
     })

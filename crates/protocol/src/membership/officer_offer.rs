@@ -5,7 +5,7 @@
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::proof::check_age;
+use super::request_checks::check_age;
 use super::roster::Officer;
 use super::syntax::is_role;
 use crate::codec::{self, CodecError};

@@ -8,7 +8,7 @@ use thiserror::Error;
 use super::chain::RosterChain;
 use super::digest::p384_spki_digest;
 use super::enrolment::possession_bytes;
-use super::proof::{check_age, check_possession};
+use super::request_checks::{check_age, check_possession};
 use super::roster::{EncryptionKeyEntry, HubEntry};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, CodecError};

@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::enrolment::possession_bytes;
-use super::proof::{check_age, check_possession};
+use super::request_checks::{check_age, check_possession};
 use super::roster::{HubEntry, LogEntry};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, Canonical, CodecError};

@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use crate::object::coarser::{self, ValueNeeded};
 use crate::object::marking::{Marking, MarkingError};
-use crate::object::marking_numbers::MarkingInterner;
+use crate::object::marking_interner::MarkingInterner;
 use crate::object::unit::{Attribute, Unit, path_bytes};
 use crate::object::units::Units;
 

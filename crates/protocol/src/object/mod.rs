@@ -10,7 +10,7 @@ pub mod cti;
 pub mod diff;
 pub mod layout;
 pub mod marking;
-mod marking_numbers;
+mod marking_interner;
 pub mod patch;
 pub mod proven;
 pub mod publish_share;

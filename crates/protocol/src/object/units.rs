@@ -9,7 +9,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::object::marking::Marking;
-use crate::object::marking_numbers::MarkingInterner;
+use crate::object::marking_interner::MarkingInterner;
 use crate::object::unit::{Unit, UnitKind};
 use page::{PackedUnitPage, unit_bytes};
 

@@ -9,7 +9,7 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::record::Opening;
 
-use super::companions::ExpectedIndexes;
+use super::content::ExpectedIndexes;
 use super::report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
 use super::{FsckOptions, FsckProgress};
 use crate::db::decode_row;

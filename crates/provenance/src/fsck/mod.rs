@@ -3,7 +3,7 @@
 //! Leaves are hashed into the tree again and compared with tiles, indexes and signed heads; openings with their leaves,
 //! envelopes with their headers, payloads with their records. Nothing is changed here: `repair` does that.
 
-mod companions;
+mod content;
 mod leaves;
 mod options;
 mod rebuild;
@@ -28,7 +28,7 @@ impl Store {
     /// Safe while the writer is running. Leaves appended during the check are skipped.
     pub fn fsck(&self, plan: &FsckOptions<'_>) -> Result<FsckReport> {
         let mut report = FsckReport::default();
-        let mut expected = companions::ExpectedIndexes::default();
+        let mut expected = content::ExpectedIndexes::default();
         let records = match self.logs.logs() {
             Ok(records) => records,
             Err(fault) => {
@@ -40,7 +40,7 @@ impl Store {
         for record in &records {
             leaves::check(self, plan, record, &mut report, &mut expected);
         }
-        companions::check(self, plan, &expected, &mut report);
+        content::check(self, plan, &expected, &mut report);
         report
             .findings
             .sort_by_key(|finding| (finding.log, finding.part, finding.range.as_ref().map(|range| range.start)));

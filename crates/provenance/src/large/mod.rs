@@ -5,17 +5,17 @@
 //!
 //! This module does not interpret the bytes. The reader of an envelope must verify it against its header.
 
-mod bulk;
-mod cut;
 mod reader;
+mod splitter;
+mod spool;
 
 #[cfg(test)]
 mod tests;
 
 pub use crate::objects::{NewPayload, PayloadReader, PayloadWriter};
-pub use bulk::{SpoolWriter, SpooledBytes};
-pub(crate) use cut::PieceSplitter;
 pub use reader::CiphertextReader;
+pub(crate) use splitter::PieceSplitter;
+pub use spool::{SpoolWriter, SpooledBytes};
 
 pub use self::{CiphertextReader as BulkReader, SpooledBytes as Bulk}; // former names
 

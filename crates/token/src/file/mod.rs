@@ -16,7 +16,7 @@ use crate::error::KeyStoreError;
 use crate::file::keys::{KeyFiles, wrong_kind};
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
-use crate::release;
+use crate::signature_check;
 use crate::software::{SoftwareKey, WrappedParts, check_wrap_lengths};
 
 /// A directory of key files. Keys once used stay in memory, so a key that another process destroys works until restart.
@@ -85,15 +85,15 @@ impl KeyStore for FileKeyStore {
     }
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        release::p384(name, &self.p384(name)?, message, &self.sign(name, KeyKind::P384, message)?)
+        signature_check::p384(name, &self.p384(name)?, message, &self.sign(name, KeyKind::P384, message)?)
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        release::ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &self.sign(name, KeyKind::MlDsa65, message)?)
+        signature_check::ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &self.sign(name, KeyKind::MlDsa65, message)?)
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
-        release::ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &self.sign(name, KeyKind::MlDsa87, message)?)
+        signature_check::ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &self.sign(name, KeyKind::MlDsa87, message)?)
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {

@@ -20,8 +20,8 @@ use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
 use crate::pkcs11::backoff::Backoff;
-use crate::release;
 use crate::settings::Pkcs11Config;
+use crate::signature_check;
 
 /// Attempts per call, each with a new process after a crash. Most crashes are transient, and calls are safe to repeat.
 const ATTEMPTS: usize = 2;
@@ -243,19 +243,19 @@ impl KeyStore for IsolatedKeyStore {
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         let public = self.p384(name)?;
         let raw = self.call(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
-        release::p384(name, &public, message, &raw).inspect_err(|_| self.forget(name))
+        signature_check::p384(name, &public, message, &raw).inspect_err(|_| self.forget(name))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
         let public = self.ml_dsa_65(name)?;
         let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa65), name, &[], message)?;
-        release::ml_dsa_65(name, &public, message, &raw).inspect_err(|_| self.forget(name))
+        signature_check::ml_dsa_65(name, &public, message, &raw).inspect_err(|_| self.forget(name))
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
         let public = self.ml_dsa_87(name)?;
         let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa87), name, &[], message)?;
-        release::ml_dsa_87(name, &public, message, &raw).inspect_err(|_| self.forget(name))
+        signature_check::ml_dsa_87(name, &public, message, &raw).inspect_err(|_| self.forget(name))
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {

@@ -41,8 +41,8 @@ use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::pkcs11::profile::DeviceProfile;
 use crate::pkcs11::recovery::Token;
 use crate::pkcs11::wrapping::{WrapMethod, WrappedSecret, WrappingKey};
-use crate::release;
 use crate::settings::Pkcs11Config;
+use crate::signature_check;
 use crate::software::{SoftwareKey, check_wrap_lengths};
 
 pub use self::ecdh::check_secret_outside;
@@ -289,19 +289,19 @@ impl KeyStore for Pkcs11KeyStore {
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
         match public {
-            TokenPublicKey::P384(public) => release::p384(name, &public, message, &raw),
+            TokenPublicKey::P384(public) => signature_check::p384(name, &public, message, &raw),
             _ => Err(wrong_kind(name, KeyKind::P384)),
         }
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
         let raw = self.sign_pq(name, KeyKind::MlDsa65, message)?;
-        release::ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &raw)
+        signature_check::ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &raw)
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
         let raw = self.sign_pq(name, KeyKind::MlDsa87, message)?;
-        release::ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &raw)
+        signature_check::ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &raw)
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {

@@ -21,7 +21,7 @@ const HOMONYMS: [(&str, &[&str]); 4] = [
     // A column of the table of accounts, named after the option `--organisation-uuid`.
     ("crates/platform/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
     ("crates/policy/src/cedar.rs", &["content", "sector"]),
-    ("crates/policy/src/detectors/look.rs", &["info", "email", "name"]),
+    ("crates/policy/src/detectors/role_detector.rs", &["info", "email", "name"]),
     ("crates/policy/src/detectors/values.rs", &["default", "deleted"]),
 ];
 

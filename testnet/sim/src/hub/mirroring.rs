@@ -15,13 +15,13 @@ use cresset_protocol::sync::engine::{GossipVerdict, MirrorCommit, StoredLogTrees
 use super::super::archive::{BranchNo, ReleasedHead};
 use super::super::disk::{Disk, Mirror};
 use super::super::event::{EntriesRequest, Gossip, PathRequest, SimMessage};
-use super::super::fact::HubObservation;
 use super::super::founding::HubNo;
 use super::super::liar::MaliciousHub;
 use super::super::log_writer::LogWriter;
 use super::super::plan::InjectedBug;
-use super::super::surroundings::SimEnvironment;
 use super::{ANSWER_MS, Hub, WriterInstance};
+use crate::environment::SimEnvironment;
+use crate::observation::HubObservation;
 
 impl Hub {
     /// Handles a message from a peer: answers a request, or passes a response to the sync engine or the writers.

@@ -9,7 +9,7 @@ use crate::crash;
 use crate::disk;
 use crate::network::Network;
 use crate::process::Programs;
-use crate::scenario::way_back;
+use crate::scenario::fork_recovery;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -36,7 +36,7 @@ pub(super) fn run(
 
         for round in 1..=rounds as u64 {
             let orphaned = fork(topology, network, round)?;
-            let recovery = way_back::by_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
+            let recovery = fork_recovery::by_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
             wait_until_everywhere(network, &orphaned)?;
 
             // The new generation must survive the loss of the data directory too.

@@ -1,7 +1,7 @@
 //! Suspends, reinstates and removes hubs, and measures how soon the other hubs react.
 
-mod brake;
-mod cuts;
+mod disconnect_times;
+mod emergency_controls;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use cresset_sim::SeededRandom;
 use jiff::Timestamp;
 
-use self::cuts::DisconnectTimes;
+use self::disconnect_times::DisconnectTimes;
 use crate::audit;
 use crate::fixture;
 use crate::founding;
@@ -63,7 +63,8 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         scenario.stays_out(&story, &mut disconnect_times)
     })?;
     story.step("Officers suspend and reinstate hubs", || scenario.suspend_all(&story, disconnect_times))?;
-    story.step("Operators stop a hub, and releases", || brake::run(&story, &topology, scenario.network))?;
+    story
+        .step("Operators stop a hub, and releases", || emergency_controls::run(&story, &topology, scenario.network))?;
 
     let removed = story.step("A quorum removes hubs", || scenario.remove_some(&story))?;
     story.step("Logs of removed hubs stay verifiable", || {

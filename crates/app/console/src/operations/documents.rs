@@ -14,7 +14,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use tokio::runtime::Handle;
 
-use super::waiting::PendingKind;
+use super::queue_types::PendingKind;
 
 /// Placeholder for a TLP:RED title, which cannot be shown without logging the read.
 pub(super) const CLOSED_TITLE: &str = "Opens on request";

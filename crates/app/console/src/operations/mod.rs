@@ -13,9 +13,9 @@ mod planning;
 mod plans;
 mod policy;
 mod queue;
+mod queue_types;
 mod release;
 mod status;
-mod waiting;
 mod withdrawal;
 
 use std::sync::Arc;
@@ -43,11 +43,11 @@ pub(crate) use self::log::{AccessEntry, Leaf};
 pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
 pub(crate) use self::queue::DecisionQueues;
+pub(crate) use self::queue_types::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 pub(crate) use self::release::{
     DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, UnitGroupDecision,
 };
 pub(crate) use self::status::{HealthCheck, HealthLevel, MemberHubRow, connection_remedy};
-pub(crate) use self::waiting::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.

@@ -24,8 +24,8 @@ use super::pending::{PendingPlan, PlanInput, PlanOrigin};
 use super::plans::PendingPlanReader;
 use super::policy::outcomes;
 use super::queue::DecisionQueues;
+use super::queue_types::PendingKind;
 use super::release::{DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView};
-use super::waiting::PendingKind;
 
 /// The reason recorded for operator actions taken in the console.
 const REASON: &str = "in the console";

@@ -9,7 +9,7 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::documents::{PendingDocumentReader, UnpublishedObject, user_name};
 use super::pending::{PendingPlan, PendingPlans, PlanOrigin};
-use super::waiting::{PendingKind, PendingSummary};
+use super::queue_types::{PendingKind, PendingSummary};
 
 #[derive(Clone)]
 pub(super) struct PendingPlanReader {

@@ -20,8 +20,8 @@ use cresset_provenance::queues::QueueNumber;
 use super::documents::{CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, absent, caller, user_name};
 use super::pending::PendingPlan;
 use super::plans::PendingPlanReader;
+use super::queue_types::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 use super::release::ReleaseOptions;
-use super::waiting::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 
 /// The hub's decision queues. A releasable document is visible only to people who may see all of it.
 pub(crate) struct DecisionQueues {

@@ -5,7 +5,7 @@ use cresset_api::output::abridged;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};
 
-use super::terms::{self, ReleaseFormChoices};
+use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary};
@@ -57,7 +57,7 @@ pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> P
 
     let page = CasePage {
         page: viewer.page(navigation::RELEASE, units::heading(context, &view)),
-        form: terms::fill_in(form, &options),
+        form: options_form::fill_in(form, &options),
         item,
         obstacle,
         replaces,

@@ -10,7 +10,7 @@ use cresset_hub::publish::response::PublishedObject;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with};
 
-use super::{case, plan, terms};
+use super::{case, options_form, plan};
 use crate::navigation;
 use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, QueueDecision, ReleaseOptions};
 
@@ -143,10 +143,12 @@ impl PendingItemAction {
 
             ("plan", PendingKind::Review) => {
                 let source = DocumentSource::Review { id, role: form.optional("role"), signs: form.optional("signs") };
-                Self::Plan(source, terms::read(form))
+                Self::Plan(source, options_form::read(form))
             }
-            ("plan", PendingKind::Contribution) => Self::Plan(DocumentSource::Contribution(id), terms::read(form)),
-            ("plan", PendingKind::Plan) => Self::Plan(DocumentSource::Plan(id), terms::read(form)),
+            ("plan", PendingKind::Contribution) => {
+                Self::Plan(DocumentSource::Contribution(id), options_form::read(form))
+            }
+            ("plan", PendingKind::Plan) => Self::Plan(DocumentSource::Plan(id), options_form::read(form)),
 
             ("approve", PendingKind::Plan) => Self::Approve(read_confirmed_digest(form)),
             ("release", PendingKind::Plan) => {

@@ -3,9 +3,9 @@
 mod case;
 mod item;
 mod matrix;
+mod options_form;
 mod plan;
 mod start;
-mod terms;
 
 use axum::Router;
 use axum::routing::get;

@@ -4,7 +4,7 @@ use askama::Template;
 use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};
 
 use super::matrix::PlanMatrix;
-use super::terms::{self, ReleaseFormChoices};
+use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
 use crate::operations::{ReleasePlanView, user_number};
 
@@ -44,7 +44,7 @@ pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_
     };
     let page = PlanPage {
         page: viewer.page(navigation::RELEASE, "Dry run"),
-        form: terms::fill_in(form, &plan.terms),
+        form: options_form::fill_in(form, &plan.terms),
         matrix,
         pager,
         choices,

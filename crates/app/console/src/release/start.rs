@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, render_with};
 
-use super::terms::{self, ReleaseFormChoices};
+use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
 use crate::operations::{DocumentSource, Operations, PendingKind, PendingSummary};
 
@@ -47,7 +47,7 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer, form: Fo
 pub(super) async fn dry_run(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
     viewer.require_operator()?;
     let Form { fields: mut form, mut files } = submitted;
-    let options = terms::read(&mut form);
+    let options = options_form::read(&mut form);
     let document = read_document(&mut form, files.pop());
 
     if let Some(SubmittedDocument { field, content }) = document

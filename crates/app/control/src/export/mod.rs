@@ -2,7 +2,7 @@
 
 pub mod commands;
 pub mod confirmation;
-mod counterparts;
+mod hub_filter;
 mod partners;
 mod readme;
 pub mod scheduled;
@@ -42,7 +42,7 @@ use cresset_provenance::export::{
 };
 
 use self::confirmation::ConfirmationSnapshot;
-use self::counterparts::HubRecordFilter;
+use self::hub_filter::HubRecordFilter;
 use self::readme::BundleReadme;
 use self::titles::TitlesFile;
 use self::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};

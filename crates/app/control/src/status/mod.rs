@@ -4,14 +4,14 @@ pub mod checks;
 pub mod commands;
 pub mod conditions;
 pub mod deadlines;
-pub mod figures;
+pub mod metrics;
+pub mod monitors;
 pub(crate) mod patches;
 pub mod service_log;
 pub mod targets;
 pub mod text;
 pub mod types;
 mod upgrade;
-pub mod watches;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -48,10 +48,10 @@ use cresset_provenance::postgres::Lease;
 use cresset_provenance::queues::Queue;
 use tokio::sync::watch;
 
+use self::monitors::{BlockListMonitor, TransferMonitor};
 use self::types::{
     CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
 };
-use self::watches::{BlockListMonitor, TransferMonitor};
 use crate::contacts::ContactService;
 use crate::disk::{StoreMaintenance, missing_attachments};
 use crate::limits::COUNTED_MAX;

@@ -8,10 +8,10 @@ mod catalogue;
 mod config;
 mod connector;
 mod control;
+mod correlation;
 mod entity;
 mod generic;
 mod parse;
-mod relating;
 #[cfg(test)]
 pub(crate) mod samples;
 mod source;

@@ -11,7 +11,7 @@ use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use super::part::hash_of;
+use super::partial_download::hash_of;
 
 #[derive(Debug, Args)]
 pub struct ApproveArguments {

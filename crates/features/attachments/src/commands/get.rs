@@ -13,7 +13,7 @@ use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
 use serde::Serialize;
 
-use super::part::PartialDownload;
+use super::partial_download::PartialDownload;
 use super::progress::{bar, note, note_resuming};
 use crate::https::{AttachmentSummary, ContentState};
 

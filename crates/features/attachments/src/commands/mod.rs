@@ -3,7 +3,7 @@
 mod add;
 mod approve;
 mod get;
-mod part;
+mod partial_download;
 mod progress;
 
 use clap::Subcommand;

@@ -1,6 +1,6 @@
 //! Adding content: begin, append until all bytes are there, finish.
 
-mod register;
+mod registry;
 mod request;
 mod session;
 mod tail;
@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use self::register::{UploadRegistry, UploadSecret, UploadSlot};
+use self::registry::{UploadRegistry, UploadSecret, UploadSlot};
 pub use self::request::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 use self::session::{AppendBody, UploadBodyEnd, UploadSession};
 use crate::context::AttachmentContext;

@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
 use super::decisions::SourceDecisions;
-use super::part::{BlockListObject, ListingStatus};
+use super::object::{BlockListObject, ListingStatus};
 
 /// The time over which a source's new values are added up.
 pub(super) const GROWTH_WINDOW_S: u64 = SECONDS_PER_DAY;

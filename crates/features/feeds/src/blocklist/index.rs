@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::part::BlockListObject;
+use super::object::BlockListObject;
 use super::schemeless::without_scheme;
 
 #[derive(Default)]

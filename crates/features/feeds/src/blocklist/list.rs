@@ -11,7 +11,7 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::filter::{BlockListFilter, ValueKey};
-use super::part::BlockListObject;
+use super::object::BlockListObject;
 use super::table::{BlockValueRow, BlockValueTable, Prefix, prefix};
 use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 

@@ -15,7 +15,7 @@ use cresset_provenance::StoreError;
 use super::decisions::{GrowthDecisions, SourceDecisions};
 use super::extract::{BlockListExtract, ExtractedValue};
 use super::growth;
-use super::part::{BlockListObject, LastAcceptedVersion, ListingStatus};
+use super::object::{BlockListObject, LastAcceptedVersion, ListingStatus};
 use super::registry::ValueTableRegistry;
 use super::table::BlockValueTable;
 

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::decisions::GrowthDecisions;
 use super::growth::{self, GROWTH_WINDOW_S};
+use super::object::{BlockListObject, ListingStatus};
 use super::pap::PapExclusionCheck;
-use super::part::{BlockListObject, ListingStatus};
 use super::service::BlockLists;
 use super::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
 use super::view::BlockListView;

@@ -10,7 +10,7 @@ use cresset_interop::blocklist::BlockListSyntax;
 use cresset_protocol::object::marking::Tlp;
 
 use super::filter::BlockListFilter;
-use super::part::{BlockListObject, ListingStatus};
+use super::object::{BlockListObject, ListingStatus};
 use super::schemeless;
 use super::table::BlockValueRow;
 

@@ -16,8 +16,8 @@ use cresset_provenance::StoreError;
 use super::decisions::GrowthDecisions;
 use super::index::ValueIndex;
 use super::loader::{DisputedRows, ViewRefreshInputs};
+use super::object::BlockListObject;
 use super::overlay::Overlays;
-use super::part::BlockListObject;
 use super::table::BlockValueTable;
 
 /// Objects whose extracts are read together.

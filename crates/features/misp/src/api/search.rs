@@ -4,8 +4,8 @@ mod decay;
 mod detail;
 mod detection;
 pub(super) mod download;
-mod form;
 mod matches;
+mod output_options;
 mod results;
 mod url;
 
@@ -28,7 +28,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use self::detection::DetectionResultFilter;
-use self::form::{ReturnFormat, SearchOutputOptions};
+use self::output_options::{ReturnFormat, SearchOutputOptions};
 use self::results::{PagePosition, RestSearchPage};
 use super::error::{ApiError, Result};
 use super::events::{write, write_failed};

@@ -23,7 +23,7 @@ use super::server::{MispServerCapabilities, MispServerClient};
 use super::source::PullSource;
 use super::{
     ConnectionTest, ConnectorConfig, ConnectorError, ConnectorInfo, ConnectorStatus, MispConnector, SyncDirection,
-    SyncReport, SyncState, onward, pull, push,
+    SyncReport, SyncState, pull, push, sync_links,
 };
 use crate::api::ApiState;
 use crate::organisations::host;
@@ -178,7 +178,7 @@ impl MispConnector {
             }
         }
 
-        warnings.extend(onward::warnings(&server).await);
+        warnings.extend(sync_links::warnings(&server).await);
         Ok((format!("MISP {}", capabilities.version), warnings))
     }
 

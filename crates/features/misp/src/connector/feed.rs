@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::members::read_members;
+use super::json_members::read_members;
 use super::server::{
     EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, if_found, number, read_index, read_key,
     unless_known,

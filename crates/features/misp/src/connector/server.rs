@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::members::read_members;
+use super::json_members::read_members;
 use super::remote_copy::{EventWrapper, RemoteCopy};
 use super::{ConnectorConfig, ConnectorError, Result, reason};
 

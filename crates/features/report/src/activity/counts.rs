@@ -10,8 +10,8 @@ use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::fact::{ObjectStats, VisibleTotals};
 use super::indicators::Participation;
+use super::object_stats::{ObjectStats, VisibleTotals};
 use super::postings::{Posting, Postings};
 use super::term::hash;
 use crate::audience::ReportAudience;

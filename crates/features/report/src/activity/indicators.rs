@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 
-use super::fact::{ObjectStats, SharingDelay};
+use super::object_stats::{ObjectStats, SharingDelay};
 
 /// The number of seven-day weeks that the metrics cover, ending today.
 pub const WEEKS: usize = 13;

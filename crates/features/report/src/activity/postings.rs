@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::fact::ObjectStats;
+use super::object_stats::ObjectStats;
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind};
 
 /// Number of terms sorted in one pass, which takes 64 MiB of memory.

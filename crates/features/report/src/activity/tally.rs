@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::arrival::{Arrival, newest};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
 use super::extract::{ActivityExtract, ActivityRow};
-use super::fact::{ObjectAttribution, ObjectStats};
+use super::object_stats::{ObjectAttribution, ObjectStats};
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash, repeated};
 use super::viewers::Tally;
 

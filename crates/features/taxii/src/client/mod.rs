@@ -4,7 +4,7 @@
 //! objects that this hub has already are not published again.
 
 mod config;
-mod pass;
+mod cursor;
 mod remote;
 
 use std::collections::HashSet;
@@ -27,11 +27,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::write::{AddObjectsResult, Envelope, TaxiiWriter};
-use pass::PollCursor;
+use cursor::PollCursor;
 use remote::{PollError, PollErrorKind, RemoteCollection, quote};
 
 pub use config::SourceConfig;
-pub use pass::PollResumePoint;
+pub use cursor::PollResumePoint;
 
 /// Maximum pages per poll, in case a server never stops paging. The next poll continues from there.
 const PAGES_MAX: usize = 10_000;

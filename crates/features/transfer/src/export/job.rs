@@ -23,14 +23,14 @@ use cresset_provenance::StoreError;
 use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 
-use super::batch::{CollectedFile, ExportCollector};
+use super::collector::{CollectedFile, ExportCollector};
 use super::config::ExportConfig;
 use super::directory::{ExportDirectory, PartialTransferFile};
 use super::ledger::{ExportLedger, ExportState, SentRosters};
 use super::notices::TransferNotices;
+use super::permissions::{ExportPermissions, PermissionInputs};
 use super::recovery;
 use super::status::ExportStatus;
-use super::terms::{ExportPermissions, PermissionInputs};
 use crate::import::partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.

@@ -3,16 +3,16 @@
 //! The ledger records what was sent of each object. Each step compares it with the objects that may have changed, and writes the
 //! difference to a file. The comparison is idempotent, so a step can be interrupted at any point.
 
-mod batch;
+mod collector;
 mod config;
 mod directory;
 mod entry;
 mod job;
 mod ledger;
 mod notices;
+mod permissions;
 mod recovery;
 mod status;
-mod terms;
 #[cfg(test)]
 mod tests;
 

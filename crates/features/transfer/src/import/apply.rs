@@ -13,8 +13,8 @@ use cresset_hub::imports::{ImportOutcome, ImportService, ImportSource};
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
+use super::agreement::ImportAgreement;
 use super::blind;
-use super::entry::ImportAgreement;
 use super::history::{FilePosition, ObjectImportHistory};
 use super::numbers::FileNumbering;
 use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, history_name, push_newest};

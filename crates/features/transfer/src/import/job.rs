@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::KIND;
+use super::agreement::ImportAgreement;
 use super::apply::Importer;
 use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, IncomingFiles, SET_ASIDE};
-use super::entry::ImportAgreement;
 use super::numbers::FileNumbering;
 use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_newest};
 use super::status::{ImportStatus, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision};

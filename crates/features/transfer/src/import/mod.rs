@@ -1,9 +1,9 @@
 //! The receiving side: one connector for each `[[transfer_in]]`, which verifies the files in a directory and imports them.
 
+mod agreement;
 mod apply;
 mod blind;
 mod directory;
-mod entry;
 mod history;
 mod job;
 mod members;

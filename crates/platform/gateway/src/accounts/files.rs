@@ -14,8 +14,8 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::postgres::FILE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
-use super::edit::AccountChangeSet;
 use super::error::Result;
+use super::transaction::AccountChangeSet;
 use super::{Account, AccountError, AccountIndex, AssetLists};
 
 const ALL: &str = "accounts.cbor";

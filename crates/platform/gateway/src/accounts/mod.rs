@@ -7,7 +7,6 @@ mod asset_lists;
 mod assets;
 mod columns;
 mod delegation;
-mod edit;
 mod error;
 mod files;
 mod import;
@@ -18,6 +17,7 @@ mod registry;
 mod revocations;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod types;
 
 pub use account::{Account, AccountKey, KeyScope, Organisation};

@@ -7,10 +7,10 @@ use cresset_hub::state::data_dir;
 use cresset_hub::state::folder::StateDirectory;
 use parking_lot::{Mutex, RwLock};
 
-use super::edit::AccountTransaction;
 use super::error::Result;
 use super::files::AccountFiles;
 use super::revocations::RevocationFiles;
+use super::transaction::AccountTransaction;
 use super::{Account, AccountError, AccountIndex};
 
 /// Every account of this hub.

@@ -9,7 +9,7 @@
 //! Knows nothing about entries, databases, tokens or peers' addresses: a leaf is its hash, a caller is an [`AppendTicket`].
 
 mod callers;
-mod flight;
+mod flush;
 mod gate;
 mod io;
 mod lanes;

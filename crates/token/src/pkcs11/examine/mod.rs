@@ -1,8 +1,8 @@
 //! Token diagnostics: checks the reported capabilities, then logs in once and tests temporary keys.
 
+mod after_login;
+mod before_login;
 mod check;
-mod said;
-mod tried;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -62,12 +62,12 @@ impl TokenDiagnostics {
             _ => Err(fault),
         });
         let slot = slot.map_err(AttemptError::into_error)?;
-        said::checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
+        before_login::checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
     }
 
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
     pub fn try_out(&self, pin: Pin) -> Vec<TokenCheck> {
-        tried::checks(&self.config, pin)
+        after_login::checks(&self.config, pin)
     }
 }
 

@@ -5,7 +5,7 @@ mod list;
 mod saved;
 #[cfg(test)]
 mod tests;
-mod words;
+mod text_search;
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -15,12 +15,16 @@ pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/search", get(words::newest).post(submit))
+        .route("/search", get(text_search::newest).post(submit))
         .route("/search/saved", post(saved::save))
         .route("/search/saved/{id}/read", post(saved::mark_read))
         .route("/search/saved/{id}/delete", post(saved::delete))
 }
 
 async fn submit(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    if fields.all("values").is_empty() { words::find(viewer, fields).await } else { list::check(viewer, fields).await }
+    if fields.all("values").is_empty() {
+        text_search::find(viewer, fields).await
+    } else {
+        list::check(viewer, fields).await
+    }
 }

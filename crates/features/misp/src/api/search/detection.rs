@@ -10,7 +10,7 @@ use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, Ser
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::form::{ReturnFormat, SearchOutputOptions};
+use super::output_options::{ReturnFormat, SearchOutputOptions};
 use crate::reader::EventReader;
 
 /// Removes attributes that are unfit for detection from search results, and adds decay scores.

@@ -7,7 +7,7 @@ use cresset_interop::observable::{Observable, plain_value};
 use cresset_interop::stix::{ConvertedResults, convert_attributes, convert_objects};
 use serde_json::Value;
 
-use super::form::{ReturnFormat, SearchOutputOptions};
+use super::output_options::{ReturnFormat, SearchOutputOptions};
 use crate::api::params::members;
 
 pub(super) struct PortionMatches<'e> {

@@ -7,8 +7,8 @@ use cresset_interop::misp::server::{Page, SearchCriteria, SortKey};
 use cresset_interop::stix::SharedStixObjects;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::form::ReturnFormat;
 use super::matches::PortionMatches;
+use super::output_options::ReturnFormat;
 use crate::api::read::RESPONSE_BYTES_MAX;
 
 /// Estimated memory overhead per result while it is buffered for sorting.

@@ -14,7 +14,7 @@ use super::{ImportOptions, ImportReport, ImportedAccount};
 use crate::accounts::admin::{email_address, key_end, new_key, organisation_uuid, replace_keys, scope, sector};
 use crate::accounts::api_key::ApiKey;
 use crate::accounts::columns::CsvColumn;
-use crate::accounts::edit::AccountTransaction;
+use crate::accounts::transaction::AccountTransaction;
 use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
 
 /// Spreadsheet spellings of true in English, German and French.

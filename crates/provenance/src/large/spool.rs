@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use super::cut::PieceSplitter;
+use super::splitter::PieceSplitter;
 use crate::db::{Db, PieceWriter, StoredBytes};
 use crate::error::Result;
 

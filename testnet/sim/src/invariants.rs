@@ -10,12 +10,12 @@ use cresset_protocol::sync::heartbeat::{DueLeaf, HEADS_INTERVAL_S};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 
 use super::archive::BranchNo;
+use super::environment::SimEnvironment;
 use super::event::Millis;
-use super::fact::HubObservation;
 use super::founding::{self, HubNo};
+use super::heartbeat::name_all;
+use super::observation::HubObservation;
 use super::outcome::{InvariantViolation, SimulationStats};
-use super::pulse::name_all;
-use super::surroundings::SimEnvironment;
 
 pub(super) struct InvariantChecker {
     /// Hubs that lie, or will.

@@ -8,7 +8,7 @@ use super::field::text;
 use super::findings::class_of_type;
 use super::impersonal::{is_authors_mailbox, is_desk_phone, is_impersonal_mailbox, is_published};
 use super::internal::{InternalAssets, is_private, is_range_bound};
-use super::known::KnownRoles;
+use super::known_roles::KnownRoles;
 use super::text::{IdentifierMatch, any_identifier, readings};
 
 pub(super) struct RoleDetector<'a> {

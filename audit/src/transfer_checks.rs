@@ -8,6 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::context::ReplayContext;
 use crate::finding::Findings;
+use crate::formatting::count;
 use crate::history::{AuditHistory, shown_until};
 use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
@@ -16,7 +17,6 @@ use crate::transfers::{
     ExportedItem, LogTransfers, LoggedExport, LoggedImport, PartnerConsortium, TransferLedger, TransferredObjectId,
 };
 use crate::verdict::Verdict;
-use crate::words::count;
 
 /// Moves the transfer records out of `replays`, and checks them against each other and against the partners' records.
 pub(crate) fn check(

@@ -7,11 +7,11 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::FieldRoles;
 
-use super::answers::{RoleTags, settled};
 use super::field::{common_steps, fields, identifier};
-use super::look::RoleDetector;
 use super::repeats::RestrictedValues;
 use super::restriction::Restriction;
+use super::role_detector::RoleDetector;
+use super::role_tags::{RoleTags, settled};
 
 /// Longest key that becomes the type of a unit.
 const FIELD_BYTES_MAX: usize = 64;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 
-use crate::words::plain;
+use crate::formatting::plain;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberListing {

@@ -5,17 +5,17 @@ use cresset_protocol::log::evidence::{EvidenceShare, LeafPath};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::public::PublicShare;
 
-use super::super::archive::BranchNo;
-use super::super::event::{PathRequest, SimMessage};
-use super::super::fact::HubObservation;
-use super::super::founding::HubNo;
-use super::super::pulse::public_entry;
-use super::super::surroundings::SimEnvironment;
 use super::{Hub, WriterInstance};
+use crate::archive::BranchNo;
+use crate::environment::SimEnvironment;
+use crate::event::{PathRequest, SimMessage};
+use crate::founding::HubNo;
+use crate::heartbeat::public_entry;
+use crate::observation::HubObservation;
 
 impl Hub {
     /// The size at which this hub froze `log`, or `None` if it knows of no fork.
-    pub(in super::super) fn frozen_at(&self, log: &LogId) -> Option<TreeSize> {
+    pub(crate) fn frozen_at(&self, log: &LogId) -> Option<TreeSize> {
         self.node.as_ref().and_then(|node| node.engine.frozen_at(log))
     }
 

@@ -9,10 +9,10 @@ use cresset_protocol::signing::LogKeys;
 use cresset_protocol::sync::directory::LogDirectory;
 
 use super::archive::{Archive, BranchNo, ReleasedHead};
+use super::failure_rates::FailureRates;
 use super::founding::{self, HubNo};
 use super::links::Links;
 use super::plan::{InjectedBug, SimulationPlan};
-use super::weather::FailureRates;
 
 pub(super) struct SimEnvironment {
     pub(super) hubs: usize,

@@ -9,17 +9,17 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::writer::{Head, LogWriterInput as WriterInput};
 use cresset_protocol::sync::announcement::Announcement;
 
-use super::super::archive::{BranchNo, ReleasedHead};
-use super::super::disk::{JournaledValue, OwnLog, QueuedLeaves};
-use super::super::event::{BootNumber, SimMessage};
-use super::super::fact::HubObservation;
-use super::super::founding::HubNo;
-use super::super::liar::MaliciousHub;
-use super::super::log_writer::{LogWriter, SignedFlush, SimWriterAction, SimWriterContext};
-use super::super::pulse::HeartbeatLeaf;
-use super::super::recovery::Recovery;
-use super::super::surroundings::SimEnvironment;
 use super::{DuplicateWriter, Hub, Node, WriterInstance};
+use crate::archive::{BranchNo, ReleasedHead};
+use crate::disk::{JournaledValue, OwnLog, QueuedLeaves};
+use crate::environment::SimEnvironment;
+use crate::event::{BootNumber, SimMessage};
+use crate::founding::HubNo;
+use crate::heartbeat::HeartbeatLeaf;
+use crate::liar::MaliciousHub;
+use crate::log_writer::{LogWriter, SignedFlush, SimWriterAction, SimWriterContext};
+use crate::observation::HubObservation;
+use crate::recovery::Recovery;
 
 impl Hub {
     /// Starts the node's writer on what the disk holds.
@@ -28,7 +28,7 @@ impl Hub {
     }
 
     /// Starts a second process on a copy of the database. It finds the same fence.
-    pub(in super::super) fn start_twin(&mut self, environment: &SimEnvironment) {
+    pub(crate) fn start_twin(&mut self, environment: &SimEnvironment) {
         let own = JournaledValue::new(self.disk.own.read().clone());
         self.twin = Some(DuplicateWriter { own, writer: None });
         self.report(HubObservation::TwinStarted);
@@ -36,7 +36,7 @@ impl Hub {
     }
 
     /// Ends the second process. What it had accepted and not signed goes into the node's durable queue.
-    pub(in super::super) fn stop_twin(&mut self) {
+    pub(crate) fn stop_twin(&mut self) {
         let Some(twin) = self.twin.take() else { return };
         let left: Vec<QueuedLeaves> = unsigned(twin.own.read()).collect();
         self.disk.own.write(|own| left.into_iter().for_each(|queued| enqueue(own, queued)));
@@ -45,14 +45,14 @@ impl Hub {
     }
 
     /// Whether everything that this hub accepted is signed, and it could sign more.
-    pub(in super::super) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self) -> bool {
         let writer = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(|w| w.gate_is_open() && w.is_idle());
         let queue_is_empty = self.disk.own.read().queue.is_empty();
         queue_is_empty && self.node.as_ref().is_some_and(|node| node.recovery.is_none() && writer(&node.writer))
     }
 
     /// Whether the start-up check needs responses from more hubs than the neighbours.
-    pub(in super::super) fn asks_everybody(&self) -> bool {
+    pub(crate) fn asks_everybody(&self) -> bool {
         let waits = |node: &Node| node.writer.as_ref().is_none_or(|writer| !writer.gate_is_open());
         self.node.as_ref().is_some_and(|node| node.asks_everybody && waits(node))
     }
@@ -68,7 +68,7 @@ impl Hub {
     }
 
     /// Whether the second process has nothing left to do, or may do nothing.
-    pub(in super::super) fn twin_is_idle(&self) -> bool {
+    pub(crate) fn twin_is_idle(&self) -> bool {
         let writer = self.twin.as_ref().and_then(|twin| twin.writer.as_ref());
         writer.is_none_or(|writer| writer.is_idle() || !writer.gate_is_open())
     }
